@@ -7,12 +7,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{CallId, Config, Failure, Operation, Outcome};
+use tidelog_client::{Operation, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::rng::Rng;
 
-use super::program::{PendingCalls, Program, WorkloadContext, client_config, config_for_incarnation};
+use super::process::{Process, Workload};
+use super::program::{Program, client_config};
 use super::scaling::recovered_topic;
 use super::topic_names::RECOVERED_TOPIC;
 use crate::random::streams;
@@ -33,18 +34,13 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
         return Vec::new();
     }
     let config = client_config(scenario, "repairer", &mut Rng::stream(scenario.seed, &[streams::DAMAGE, 4]));
-    let mut programs = Vec::new();
+    let mut programs: Vec<Box<dyn Program>> = Vec::new();
     if is_expendable {
         programs.extend(recovered_topic::programs(scenario, config.clone()));
     }
-    programs.push(Box::new(DamageOperator {
-        config,
-        recovers: is_expendable,
-        pending: PendingCalls::default(),
-        described: 0,
-        damaged: BTreeMap::new(),
-        problem: None,
-    }));
+    let run = async move |(): &mut (), operator: Process| run(&operator, is_expendable).await;
+    // The writer of the recovered topic waits until no partition is watched.
+    programs.push(Workload::new("operator of damaged partitions", config, (), run).in_background());
     programs
 }
 
@@ -59,122 +55,95 @@ enum Problem {
     Other,
 }
 
-#[derive(Debug)]
-struct DamageOperator {
-    config: Config,
-    /// Whether a partition without a leader is left to this operator.
-    recovers: bool,
-    /// The broker that is being described, or `None` for a deletion.
-    pending: PendingCalls<Option<i32>>,
-    /// The last broker of the current reading, which is about the first watched partition.
-    described: i32,
-    /// The brokers in that reading that have a damaged replica, each with the offset from which it is intact.
-    damaged: BTreeMap<i32, Option<Offset>>,
-    /// The result of the latest readings, and their number.
-    problem: Option<(Problem, u32)>,
+/// With `recovers`, a partition without a leader is left to this operator.
+async fn run(operator: &Process, recovers: bool) {
+    operator.rest_until(operator.with(|cx| cx.faults_end) + GRACE_PERIOD).await;
+    // The result of the latest readings, and their number.
+    let mut streak: Option<(Problem, u32)> = None;
+    while let Some(reading) = read_status(operator).await {
+        let earlier = streak.take();
+        if let Some(problem) = reading.problem(recovers) {
+            let count = 1 + earlier.filter(|(earlier, _)| *earlier == problem).map_or(0, |(_, count)| count);
+            if count < READINGS {
+                streak = Some((problem, count));
+            } else {
+                act(operator, reading.partition, problem).await;
+            }
+        } else {
+            operator.shared(|shared| shared.damage.watched.remove(&reading.partition));
+        }
+        operator.rest(PAUSE).await;
+    }
 }
 
-impl DamageOperator {
-    fn end_reading(&mut self, partition: Partition, leader: Option<i32>, cx: &mut WorkloadContext<'_>) {
-        self.described = 0;
-        let damaged = std::mem::take(&mut self.damaged);
-        let earlier = self.problem.take();
-        let problem = match leader {
-            Some(_) if damaged.is_empty() => {
-                cx.shared.damage.watched.remove(&partition);
-                return;
-            }
-            Some(leader) => damaged.get(&leader).copied().flatten().map_or(Problem::Other, Problem::UnreadableBelow),
-            None if !self.recovers => Problem::Other,
+/// The status of one partition.
+struct Reading {
+    partition: Partition,
+    leader: Option<i32>,
+    /// The brokers that have a damaged replica, each with the offset from which it is intact.
+    damaged: BTreeMap<i32, Option<Offset>>,
+}
+
+impl Reading {
+    fn problem(&self, recovers: bool) -> Option<Problem> {
+        let Self { leader, damaged, .. } = self;
+        Some(match leader {
+            Some(_) if damaged.is_empty() => return None,
+            Some(leader) => damaged.get(leader).copied().flatten().map_or(Problem::Other, Problem::UnreadableBelow),
+            None if !recovers => Problem::Other,
             None if damaged.is_empty() => Problem::Unreported,
             None => Problem::Leaderless,
-        };
-        let count = 1 + earlier.filter(|(earlier, _)| *earlier == problem).map_or(0, |(_, count)| count);
-        if count < READINGS {
-            self.problem = Some((problem, count));
-        } else {
-            self.act(partition, problem, cx);
-        }
-    }
-
-    fn act(&mut self, (topic, partition): Partition, problem: Problem, cx: &mut WorkloadContext<'_>) {
-        match problem {
-            Problem::Unreported => {
-                let observed = format!("{topic}-{partition} has no leader, and no broker reports a damaged replica");
-                let details = Details::new("the status names the damaged replicas", &observed)
-                    .about([Subject::Partition(topic, partition)])
-                    .fact(Fact::new(cx.faults_end, "All faults end"))
-                    .fact(Fact::new(cx.now, "The operator reads the status of all brokers"));
-                cx.recorder.report(DetailedViolation::new("damage-unreported", observed + ".", details));
-            }
-            Problem::Leaderless => {
-                cx.shared.count_work("damaged_partition_recovered", 1);
-                cx.shared.damage.accepts_loss = true;
-            }
-            Problem::UnreadableBelow(offset) => {
-                cx.shared.count_work("unreadable_records_deleted", 1);
-                if topic == RECOVERED_TOPIC {
-                    cx.shared.damage.deleted_below = cx.shared.damage.deleted_below.max(offset.0);
-                }
-                self.pending.begin(None, Operation::DeleteRecords { topic, partition, before: Some(offset) }, cx);
-            }
-            Problem::Other => {}
-        }
+        })
     }
 }
 
-impl Program for DamageOperator {
-    fn label(&self) -> String {
-        "operator of damaged partitions".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.pending = PendingCalls::default();
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if cx.now < cx.faults_end + GRACE_PERIOD {
-            cx.wake = Some(cx.faults_end + GRACE_PERIOD);
-            return;
-        }
-        let Some((partition, leader)) = cx.shared.damage.watched.first_key_value() else { return };
-        if !self.pending.is_idle() {
-            return;
-        }
-        if let Some(&broker) = cx.shared.damage.brokers.iter().find(|broker| **broker > self.described) {
-            self.pending.begin(Some(broker), Operation::DescribeDamage { broker }, cx);
-        } else {
-            cx.wake = Some(cx.now + PAUSE);
-            self.end_reading(partition.clone(), *leader, cx);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        cx.wake = Some(cx.now + PAUSE);
-        let (Some(broker), Ok(Outcome::Damage { replicas })) = (self.pending.end(call), result) else { return };
-        let watched = cx.shared.damage.watched.keys().next();
+/// Reads the status of the first watched partition from each running broker. Returns `None` if none is watched.
+async fn read_status(operator: &Process) -> Option<Reading> {
+    let first_watched = || operator.shared(|shared| shared.damage.watched.clone().pop_first());
+    let mut damaged = BTreeMap::new();
+    let mut described = 0;
+    loop {
+        let (partition, leader) = first_watched()?;
+        let next = operator.shared(|shared| shared.damage.brokers.iter().copied().find(|broker| *broker > described));
+        let Some(broker) = next else { return Some(Reading { partition, leader, damaged }) };
+        let Ok(Outcome::Damage { replicas }) = operator.call(Operation::DescribeDamage { broker }).await else {
+            operator.rest(PAUSE).await;
+            continue;
+        };
+        let (partition, _) = first_watched()?;
         for replica in replicas {
-            if watched == Some(&(replica.topic, replica.partition)) {
-                self.damaged.insert(broker, replica.intact_from);
+            if partition == (replica.topic, replica.partition) {
+                damaged.insert(broker, replica.intact_from);
             }
         }
-        self.described = broker;
-        cx.wake = Some(cx.now + 1);
+        described = broker;
+        operator.rest(1).await;
     }
+}
 
-    fn drain(&mut self) {}
-
-    /// The writer of [`RECOVERED_TOPIC`] waits until no partition is watched.
-    fn idle(&self) -> bool {
-        true
-    }
-
-    fn waiting_for(&self) -> String {
-        "the repair of damaged partitions".to_owned()
+async fn act(operator: &Process, (topic, partition): Partition, problem: Problem) {
+    match problem {
+        Problem::Unreported => operator.with(|cx| {
+            let observed = format!("{topic}-{partition} has no leader, and no broker reports a damaged replica");
+            let details = Details::new("the status names the damaged replicas", &observed)
+                .about([Subject::Partition(topic, partition)])
+                .fact(Fact::new(cx.faults_end, "All faults end"))
+                .fact(Fact::new(cx.now, "The operator reads the status of all brokers"));
+            cx.recorder.report(DetailedViolation::new("damage-unreported", observed + ".", details));
+        }),
+        Problem::Leaderless => operator.shared(|shared| {
+            shared.count_work("damaged_partition_recovered", 1);
+            shared.damage.accepts_loss = true;
+        }),
+        Problem::UnreadableBelow(offset) => {
+            operator.shared(|shared| {
+                shared.count_work("unreadable_records_deleted", 1);
+                if topic == RECOVERED_TOPIC {
+                    shared.damage.deleted_below = shared.damage.deleted_below.max(offset.0);
+                }
+            });
+            let _ = operator.call(Operation::DeleteRecords { topic, partition, before: Some(offset) }).await;
+        }
+        Problem::Other => {}
     }
 }

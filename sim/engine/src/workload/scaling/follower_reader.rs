@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_client::Config;
 use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::kafka::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
@@ -11,9 +11,9 @@ use tidelog_protocol::rng::Rng;
 
 use crate::machine::host::rack_of;
 use crate::scenario::{SECOND, Scenario};
-use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::RawConnections;
+use crate::workload::process::{InFlight, Process, Workload};
 
+const CLIENT_ID: &str = "follower-reader";
 /// The mean pause between two fetches, in microseconds.
 const PAUSE: u64 = SECOND / 8;
 /// The last version of Fetch that names topics.
@@ -21,52 +21,74 @@ const FETCH_VERSION: i16 = 12;
 
 type Partition = (String, i32);
 
-#[derive(Debug)]
-pub(super) struct FollowerReader {
+pub(super) fn workload(scenario: &Scenario, racks: u32, config: Config, rng: Rng) -> Box<Workload> {
+    let reader = FollowerReader { brokers: scenario.brokers, racks, rng, positions: BTreeMap::new(), redirect: None };
+    let config = Config { client_id: CLIENT_ID.to_owned(), ..config };
+    Workload::new("rack-aware consumer", config, reader, FollowerReader::run)
+        .connecting_as(CLIENT_ID, 9092)
+        .with_turns(PAUSE)
+        .until_drained()
+}
+
+struct FollowerReader {
     brokers: u32,
     racks: u32,
-    config: Config,
     rng: Rng,
-    connections: RawConnections<Partition>,
     positions: BTreeMap<Partition, i64>,
     /// The broker to which a leader has just redirected the consumer.
     redirect: Option<(Partition, i32)>,
-    is_draining: bool,
 }
 
 impl FollowerReader {
-    pub(super) fn new(scenario: &Scenario, racks: u32, config: Config, rng: Rng) -> Self {
-        Self {
-            brokers: scenario.brokers,
-            racks,
-            config,
-            rng,
-            connections: RawConnections::named("follower-reader"),
-            positions: BTreeMap::new(),
-            redirect: None,
-            is_draining: false,
+    async fn run(&mut self, process: Process) {
+        process.waits_for("a Fetch response");
+        let mut fetches = InFlight::new();
+        while !process.is_draining() {
+            let mut pause = process.rest(self.rng.between(1, 2 * PAUSE));
+            if let Some((partition, node, rack)) = self.next_target(&process) {
+                let request = self.request(&partition, rack_of(rack.cast_unsigned(), self.racks));
+                let connection = process.connection_to(node);
+                if connection.pending_requests() == 0 {
+                    fetches.push(partition, connection.request(FETCH_VERSION, &request.into()));
+                }
+            }
+            while let Some((partition, response)) = fetches.next_before(&mut pause).await {
+                if let Some(ResponseBody::Fetch(fetch)) = response
+                    && let Some(data) = fetch.responses.first().and_then(|topic| topic.partitions.first())
+                {
+                    self.on_fetched(partition, data);
+                }
+            }
         }
+        process.close_connections();
     }
 
-    fn fetch(&mut self, (topic, partition): Partition, node: i32, rack_id: String, cx: &mut WorkloadContext<'_>) {
-        let position = self.positions.get(&(topic.clone(), partition)).copied().unwrap_or(0);
+    /// Returns the partition of the next fetch, its broker, and the broker in whose rack the consumer claims to be.
+    fn next_target(&mut self, process: &Process) -> Option<(Partition, i32, i32)> {
+        if let Some((partition, node)) = self.redirect.take() {
+            return Some((partition, node, node));
+        }
+        let partition = process.shared(|shared| self.rng.pick(&shared.partitions()).cloned())?;
+        let [node, rack] = [(); 2].map(|()| self.rng.between(1, self.brokers.into()) as i32);
+        Some((partition, node, rack))
+    }
+
+    fn request(&mut self, partition: &Partition, rack_id: String) -> FetchRequest {
+        let position = self.positions.get(partition).copied().unwrap_or(0);
+        let (topic, partition) = partition.clone();
         let fetch_offset = match self.rng.below(10) {
             0 => self.rng.below(position.unsigned_abs() + 1).cast_signed(),
             1 => position + self.rng.below(50).cast_signed(),
             _ => position,
         };
         let wanted = FetchPartition { partition, fetch_offset, partition_max_bytes: 8_192, ..Default::default() };
-        let request = FetchRequest {
+        FetchRequest {
             max_wait_ms: self.rng.below(300) as i32,
             min_bytes: 1,
             isolation_level: self.rng.below(2) as i8,
-            topics: vec![FetchTopic { topic: topic.clone(), partitions: vec![wanted], ..Default::default() }],
+            topics: vec![FetchTopic { topic, partitions: vec![wanted], ..Default::default() }],
             rack_id,
             ..FetchRequest::default()
-        };
-        let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-        if self.connections.pending_on(conn) == 0 {
-            self.connections.send(conn, FETCH_VERSION, &request.into(), (topic, partition), &mut cx.net_effects);
         }
     }
 
@@ -80,69 +102,5 @@ impl FollowerReader {
         {
             self.positions.insert(partition, last.last_offset().0 + 1);
         }
-    }
-}
-
-impl Program for FollowerReader {
-    fn label(&self) -> String {
-        "rack-aware consumer".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        Config { client_id: "follower-reader".to_owned(), ..self.config.clone() }
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.connections.reset();
-        self.config()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(PAUSE)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_draining {
-            return self.connections.close_all(&mut cx.net_effects);
-        }
-        cx.wake = Some(cx.now + self.rng.between(1, 2 * PAUSE));
-        let (partition, node, rack) = match self.redirect.take() {
-            Some((partition, node)) => (partition, node, node),
-            None => {
-                let Some(partition) = self.rng.pick(&cx.shared.partitions()).cloned() else { return };
-                let [node, rack] = [(); 2].map(|()| self.rng.between(1, self.brokers.into()) as i32);
-                (partition, node, rack)
-            }
-        };
-        self.fetch(partition, node, rack_of(rack.cast_unsigned(), self.racks), cx);
-    }
-
-    fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program makes no calls, but {call:?} completed");
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for (partition, response) in self.connections.handle(input, &mut cx.net_effects) {
-            let ResponseBody::Fetch(fetch) = response else { continue };
-            if let Some(data) = fetch.responses.first().and_then(|topic| topic.partitions.first()) {
-                self.on_fetched(partition, data);
-            }
-        }
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.is_draining && !self.connections.has_pending()
-    }
-
-    fn waiting_for(&self) -> String {
-        "a Fetch response (rack-aware consumer)".to_owned()
     }
 }

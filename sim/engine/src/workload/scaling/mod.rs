@@ -15,15 +15,14 @@ use crate::random::streams;
 use crate::scenario::Scenario;
 use crate::workload::log_reader::LogReader;
 use crate::workload::program::{Program, client_config};
-pub(crate) use lab_operator::LabOperator;
+pub(crate) use lab_operator::lab_operator;
 pub(crate) use operator::{configure_balancer, set_throttle};
 
 pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
     let Some(spec) = scenario.variations.scaling else { return Vec::new() };
     let mut rng = Rng::stream(scenario.seed, &[streams::SCALING, 1]);
     let config = client_config(scenario, "scaler", &mut rng);
-    let mut programs: Vec<Box<dyn Program>> =
-        vec![Box::new(operator::ScalingOperator::new(scenario, spec, config.clone(), rng))];
+    let mut programs: Vec<Box<dyn Program>> = vec![operator::workload(scenario, spec, config.clone(), rng)];
     if spec.given_up_brokers > 0 {
         programs.extend(recovered_topic::programs(scenario, config.clone()));
     }
@@ -35,7 +34,7 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
     }
     if spec.racks > 0 {
         let rng = Rng::stream(scenario.seed, &[streams::SCALING, 2]);
-        programs.push(Box::new(follower_reader::FollowerReader::new(scenario, spec.racks, config, rng)));
+        programs.push(follower_reader::workload(scenario, spec.racks, config, rng));
     }
     programs
 }

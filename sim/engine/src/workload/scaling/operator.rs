@@ -3,15 +3,13 @@
 //! Any call may fail or take effect late. After the faults, the operator removes the throttle, resolves what cannot
 //! finish by itself, waits until the balancer has stopped, and turns it off.
 
-use tidelog_client::{
-    CallId, Config, Election, Failure, NodeOperation, Operation, Outcome, PartitionOperation, Reassignment,
-};
+use tidelog_client::{Config, Election, NodeOperation, Operation, Outcome, PartitionOperation, Reassignment};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, ScalingSpec, Scenario};
 use crate::workload::cluster_view::{ClusterView, NodeView, PartitionView, SharedScaling};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{InFlight, Process, Workload};
 
 const THROTTLES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const HEAL_DELAY: &str = "tidelog.balancer.heal.delay.ms";
@@ -33,23 +31,36 @@ enum Stage {
     Finished,
 }
 
-#[derive(Debug)]
-pub(super) struct ScalingOperator {
+impl Stage {
+    /// Returns the stage that follows a successful call.
+    fn after(self, outcome: &Outcome, is_settled: bool) -> Self {
+        match (self, outcome) {
+            (Self::RemovingThrottle, Outcome::Altered) if is_settled => Self::AwaitingBalancer,
+            (Self::AwaitingBalancer, Outcome::Moves { moves }) => {
+                let has_stopped = matches!(moves.balancer.as_deref(), Some("balanced" | "off"));
+                if has_stopped && moves.running.is_empty() { Self::StoppingBalancer } else { self }
+            }
+            (Self::StoppingBalancer, Outcome::Altered) => Self::Finished,
+            _ => self,
+        }
+    }
+
+    fn goal(self) -> &'static str {
+        if self == Self::AwaitingBalancer { "the balancer to stop" } else { "a change of the cluster's configs" }
+    }
+}
+
+struct ScalingOperator {
     spec: ScalingSpec,
     /// The topics that may get fewer than three replicas. The checks of the others rely on their failover.
     plain_topics: Vec<String>,
     replicas_max: usize,
-    config: Config,
     rng: Rng,
-    /// Each call with the stage in which it was made.
-    pending: PendingCalls<Stage>,
-    in_flight: usize,
     stage: Stage,
     /// The partition that was last moved.
     latest: Option<PartitionView>,
     /// Shortens the mean time until the next change, in microseconds.
     burst_interval: u64,
-    unsettled: Option<String>,
 }
 
 fn partitions(operation: PartitionOperation) -> Operation {
@@ -62,6 +73,14 @@ fn reassign(partition: &PartitionView, change: Reassignment) -> Operation {
 
 fn has_not_grown(view: &ClusterView) -> bool {
     view.hosts().len() >= 3 && view.partitions.iter().any(|it| it.topic == GROWING_TOPIC && it.target.len() < 3)
+}
+
+/// Describes a change of the cluster that has not finished.
+fn unsettled(shared: &SharedScaling) -> Option<String> {
+    if shared.unsettled.is_none() && shared.view.as_ref().is_some_and(has_not_grown) {
+        return Some(format!("the topic {GROWING_TOPIC} to get three replicas"));
+    }
+    shared.unsettled.clone()
 }
 
 pub(crate) fn set_throttle(rate: Option<u64>) -> Operation {
@@ -81,23 +100,60 @@ fn balancer_configs(delay_ms: Option<u64>) -> Vec<(String, Option<String>)> {
     ]
 }
 
+pub(super) fn workload(scenario: &Scenario, spec: ScalingSpec, mut config: Config, rng: Rng) -> Box<Workload> {
+    config.request_timeout = Duration::from_millis(1_500);
+    config.delivery_timeout = Duration::from_millis(2_000);
+    let operator = ScalingOperator {
+        spec,
+        plain_topics: scenario.topics.iter().map(|topic| topic.name.clone()).collect(),
+        // A decommission needs a broker to spare.
+        replicas_max: (scenario.brokers as usize - usize::from(spec.members > 0)).max(3),
+        rng,
+        stage: Stage::Working,
+        latest: None,
+        burst_interval: u64::MAX,
+    };
+    Workload::new("scaling operator", config, operator, ScalingOperator::run).with_turns(PAUSE)
+}
+
 impl ScalingOperator {
-    pub(super) fn new(scenario: &Scenario, spec: ScalingSpec, mut config: Config, rng: Rng) -> Self {
-        config.request_timeout = Duration::from_millis(1_500);
-        config.delivery_timeout = Duration::from_millis(2_000);
-        Self {
-            spec,
-            plain_topics: scenario.topics.iter().map(|topic| topic.name.clone()).collect(),
-            // A decommission needs a broker to spare.
-            replicas_max: (scenario.brokers as usize - usize::from(spec.members > 0)).max(3),
-            config,
-            rng,
-            pending: PendingCalls::default(),
-            in_flight: 0,
-            stage: Stage::Working,
-            latest: None,
-            burst_interval: u64::MAX,
-            unsettled: None,
+    async fn run(&mut self, process: Process) {
+        // Each call has the stage in which it was made.
+        let mut calls = InFlight::new();
+        loop {
+            if process.is_draining() && self.stage == Stage::Working {
+                self.stage = Stage::RemovingThrottle;
+            }
+            let unsettled = process.shared(|shared| unsettled(&shared.scaling));
+            let is_settled = unsettled.is_none();
+            process.waits_for(unsettled.unwrap_or_else(|| self.stage.goal().to_owned()));
+
+            let calls_max = if self.stage == Stage::Working { CALLS_MAX } else { 1 };
+            if calls.len() < calls_max
+                && let Some(operation) = process.shared(|shared| self.next_operation(&shared.scaling, calls.is_empty()))
+            {
+                let is_burst = self.spec.bursts > 0 && self.rng.per_mille(self.spec.bursts);
+                self.burst_interval = if is_burst { 2 * PAUSE } else { u64::MAX };
+                calls.push(self.stage, process.call(operation));
+            }
+
+            let is_finished = |stage, calls: &InFlight<_>| stage == Stage::Finished && calls.is_empty() && is_settled;
+            if is_finished(self.stage, &calls) {
+                process.set_unfinished(false);
+                // After a kill, the operator looks at the cluster again.
+                return std::future::pending().await;
+            }
+            process.set_unfinished(true);
+            let mut pause = process.rest(self.rng.between(PAUSE / 2, PAUSE * 3 / 2));
+            while let Some((stage, result)) = calls.next_before(&mut pause).await {
+                if stage == self.stage
+                    && let Ok(outcome) = &result
+                {
+                    self.stage = stage.after(outcome, is_settled);
+                }
+                process.set_unfinished(!is_finished(self.stage, &calls));
+                pause = process.rest(PAUSE);
+            }
         }
     }
 
@@ -106,7 +162,8 @@ impl ScalingOperator {
         interval > 0 && self.rng.below(interval) < PAUSE
     }
 
-    fn next_operation(&mut self, shared: &SharedScaling) -> Option<Operation> {
+    /// `is_alone` tells whether no call is in flight.
+    fn next_operation(&mut self, shared: &SharedScaling, is_alone: bool) -> Option<Operation> {
         let view = shared.view.as_ref()?;
         if let Some(repair) = self.repair(view, shared)
             && self.rng.per_mille(300)
@@ -116,7 +173,7 @@ impl ScalingOperator {
         let stage = self.stage;
         let lacks_topic = self.spec.grows_topic && view.partitions.iter().all(|it| it.topic != GROWING_TOPIC);
         match stage {
-            Stage::Working if lacks_topic && self.in_flight == 0 => {
+            Stage::Working if lacks_topic && is_alone => {
                 let name = GROWING_TOPIC.to_owned();
                 Some(Operation::CreateTopic { name, partitions: 2, replication_factor: -1, configs: Vec::new() })
             }
@@ -128,7 +185,7 @@ impl ScalingOperator {
                 Some(partitions(PartitionOperation::AlterClusterConfigs(vec![delay])))
             }
             Stage::Working if self.is_due(self.spec.members.min(self.burst_interval)) => {
-                self.change_members(view, shared)
+                self.change_members(view, shared, is_alone)
             }
             Stage::Working if self.is_due(self.spec.moves.min(self.burst_interval)) => self.change_partition(view),
             Stage::Working if self.spec.throttle > 0 && self.is_due(2 * SECOND) => {
@@ -179,7 +236,7 @@ impl ScalingOperator {
         self.spec.recoveries && self.plain_topics.first() == Some(&partition.topic)
     }
 
-    fn change_members(&mut self, view: &ClusterView, shared: &SharedScaling) -> Option<Operation> {
+    fn change_members(&mut self, view: &ClusterView, shared: &SharedScaling, is_alone: bool) -> Option<Operation> {
         let node = *self.rng.pick(&view.nodes)?;
         let draining = view.nodes.iter().find(|node| node.is_draining && !shared.dead.contains(&node.id));
         let voters = view.nodes.iter().filter(|node| node.is_voter).count();
@@ -190,9 +247,7 @@ impl ScalingOperator {
             }
             _ if !node.is_voter => NodeOperation::Promote(node.id, node.directory),
             // Two demotions may be in flight at once.
-            _ if self.spec.few_replicas || (voters > 3 && self.in_flight == 0) => {
-                NodeOperation::Demote(node.id, node.directory)
-            }
+            _ if self.spec.few_replicas || (voters > 3 && is_alone) => NodeOperation::Demote(node.id, node.directory),
             _ => return None,
         };
         Some(Operation::Nodes(operation))
@@ -259,84 +314,5 @@ impl ScalingOperator {
         }
         let target = (0..count).map(|_| hosts.swap_remove(self.rng.below(hosts.len() as u64) as usize));
         Reassignment::Brokers(target.collect())
-    }
-
-    /// Returns the stage that follows a successful call.
-    fn advance(&self, outcome: &Outcome) -> Stage {
-        match (self.stage, outcome) {
-            (Stage::RemovingThrottle, Outcome::Altered) if self.unsettled.is_none() => Stage::AwaitingBalancer,
-            (Stage::AwaitingBalancer, Outcome::Moves { moves }) => {
-                let has_stopped = matches!(moves.balancer.as_deref(), Some("balanced" | "off"));
-                if has_stopped && moves.running.is_empty() { Stage::StoppingBalancer } else { self.stage }
-            }
-            (Stage::StoppingBalancer, Outcome::Altered) => Stage::Finished,
-            (stage, _) => stage,
-        }
-    }
-}
-
-impl Program for ScalingOperator {
-    fn label(&self) -> String {
-        "scaling operator".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.pending, self.in_flight) = (PendingCalls::default(), 0);
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(PAUSE)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        self.unsettled.clone_from(&cx.shared.scaling.unsettled);
-        if self.unsettled.is_none() && cx.shared.scaling.view.as_ref().is_some_and(has_not_grown) {
-            self.unsettled = Some(format!("the topic {GROWING_TOPIC} to get three replicas"));
-        }
-        let calls_max = if self.stage == Stage::Working { CALLS_MAX } else { 1 };
-        if self.in_flight < calls_max
-            && let Some(operation) = self.next_operation(&cx.shared.scaling)
-        {
-            self.in_flight += 1;
-            let is_burst = self.spec.bursts > 0 && self.rng.per_mille(self.spec.bursts);
-            self.burst_interval = if is_burst { 2 * PAUSE } else { u64::MAX };
-            self.pending.begin(self.stage, operation, cx);
-        }
-        if !self.idle() {
-            cx.wake = Some(cx.now + self.rng.between(PAUSE / 2, PAUSE * 3 / 2));
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.in_flight -= 1;
-        if self.pending.end(call) == self.stage
-            && let Ok(outcome) = &result
-        {
-            self.stage = self.advance(outcome);
-        }
-        cx.wake = Some(cx.now + PAUSE);
-    }
-
-    fn drain(&mut self) {
-        if self.stage == Stage::Working {
-            self.stage = Stage::RemovingThrottle;
-        }
-    }
-
-    fn idle(&self) -> bool {
-        self.stage == Stage::Finished && self.in_flight == 0 && self.unsettled.is_none()
-    }
-
-    fn waiting_for(&self) -> String {
-        let step = match self.stage {
-            Stage::AwaitingBalancer => "the balancer to stop",
-            _ => "a change of the cluster's configs",
-        };
-        format!("{} (scaling operator)", self.unsettled.as_deref().unwrap_or(step))
     }
 }

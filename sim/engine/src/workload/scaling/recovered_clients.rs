@@ -5,18 +5,19 @@
 //! settled, the producer commits a last transaction. Both consumers read with `read_committed`, and must receive it.
 
 use tidelog_client::{
-    AcknowledgeType, CallId, Config, Failure, GroupConfig, GroupMetadata, GroupOperation, IsolationLevel, OffsetSpec,
-    OffsetToCommit, Operation, Outcome, Record, ShareConfig, ShareConsumerOperation, TransactionConfig,
-    TransactionProtocol,
+    AcknowledgeType, Config, GroupConfig, GroupMetadata, GroupOperation, IsolationLevel, OffsetSpec, OffsetToCommit,
+    Operation, Outcome, Record, ShareConfig, ShareConsumerOperation, TransactionConfig, TransactionProtocol,
 };
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
+use crate::report::trace::clipped;
 use crate::scenario::SECOND;
 use crate::workload::log_reader::Log;
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{Process, Workload};
+use crate::workload::program::{Program, config_for_incarnation};
 use crate::workload::recovered_history::{RecoveredHistory, Transaction};
 use crate::workload::shared_state::RECOVERED_CLIENT_ID;
 use crate::workload::topic_names::RECOVERED_TOPIC;
@@ -65,254 +66,235 @@ impl RecoveredHistory {
     }
 }
 
-/// A client's next call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Step {
-    Init,
-    Begin,
-    Produce,
-    SendOffsets,
-    Commit,
-    Abort,
-    IsolateOffsets,
-    ReadOffsets,
-
-    IsolateRecords,
-    Subscribe,
-    Poll,
-    CommitPolled,
-
-    ConfigureShareGroup,
-    JoinShareGroup,
-    Acquire,
-    Accept,
-
-    Exit,
-}
-
-#[derive(Debug)]
-struct Client {
-    config: Config,
-    rng: Rng,
-    pending: PendingCalls<()>,
-    /// The first step of each incarnation, which decides the client's role.
-    first: Step,
-    step: Step,
-    /// The acknowledgement of the records that were last acquired.
-    acceptance: Option<Operation>,
-    /// Whether the current transaction began after the cluster had settled.
-    is_last: bool,
-    is_finished: bool,
+#[derive(Clone, Copy)]
+enum Role {
+    Producer,
+    GroupConsumer,
+    ShareConsumer,
 }
 
 pub(super) fn programs(config: &Config, rng: &mut Rng) -> [Box<dyn Program>; 3] {
-    [Step::Init, Step::IsolateRecords, Step::ConfigureShareGroup].map(|first| -> Box<dyn Program> {
+    let roles = [
+        (Role::Producer, "transactional producer"),
+        (Role::GroupConsumer, "group consumer"),
+        (Role::ShareConsumer, "share consumer"),
+    ];
+    roles.map(|(role, name)| -> Box<dyn Program> {
         let mut config = config_for_incarnation(config, rng.next_u64());
         config.client_id = RECOVERED_CLIENT_ID.to_owned();
         config.request_timeout = Duration::from_secs(1);
         config.delivery_timeout = Duration::from_millis(rng.between(1_500, 5_000));
-        Box::new(Client {
-            config,
-            rng: Rng::stream(rng.next_u64(), &[]),
-            pending: PendingCalls::default(),
-            first,
-            step: first,
-            acceptance: None,
-            is_last: false,
-            is_finished: false,
-        })
+        let run = async move |rng: &mut Rng, process| Client { process, rng }.run(role).await;
+        Workload::new(format!("{name} of {RECOVERED_TOPIC}"), config, Rng::stream(rng.next_u64(), &[]), run)
     })
 }
 
-impl Client {
-    fn operation(&mut self, cx: &mut WorkloadContext<'_>) -> Option<Operation> {
-        let topic = RECOVERED_TOPIC.to_owned();
-        let shared = &mut cx.shared.scaling;
-        let history = &mut shared.recovered;
-        Some(match self.step {
-            Step::Init => {
-                history.id += u32::from(self.rng.per_mille(500));
-                let mut config = TransactionConfig::new(transactional_id(history.id));
-                config.timeout = Duration::from_millis(self.rng.between(1_000, 6_000));
-                if self.rng.per_mille(400) {
-                    config.protocol = Some(TransactionProtocol::V1);
-                    history.old_protocol_ids.push(history.id);
-                }
-                Operation::InitTransactions { config }
-            }
-            Step::Begin => {
-                self.is_last = cx.now >= cx.faults_end;
-                if self.is_last && (shared.unsettled.is_some() || shared.may_have_orphans) {
-                    return None;
-                }
-                Operation::BeginTransaction
-            }
-            Step::Produce => {
-                let transaction = Transaction {
-                    id: history.id,
-                    sent_at: cx.now,
-                    acknowledged: None,
-                    may_be_committed: false,
-                    is_committed: false,
-                };
-                history.transactions.push(transaction);
-                let value = Some(transaction.value());
-                let record = Record { key: None, value, headers: Vec::new(), timestamp: Some(cx.clocks.wall) };
-                Operation::Produce { topic, partition: Some(0), record }
-            }
-            Step::SendOffsets => {
-                let next = Offset(history.transactions.len() as i64);
-                let offsets = vec![OffsetToCommit { topic, topic_id: TopicId::ZERO, partition: 0, next }];
-                Operation::SendOffsetsToTransaction { offsets, group: GroupMetadata::new(PRODUCER_GROUP) }
-            }
-            Step::Commit => {
-                history.transactions.last_mut()?.may_be_committed = true;
-                Operation::CommitTransaction
-            }
-            Step::Abort => Operation::AbortTransaction,
-            Step::IsolateOffsets | Step::IsolateRecords => {
-                Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted }
-            }
-            Step::ReadOffsets => Operation::GroupPositions { group: PRODUCER_GROUP.to_owned() },
-            Step::Subscribe => {
-                let mut group = GroupConfig::new(CONSUMER_GROUP);
-                group.session = Duration::from_secs(2);
-                group.heartbeat = Duration::from_millis(500);
-                group.rebalance = Duration::from_secs(2);
-                group.reset = OffsetSpec::Earliest;
-                Operation::Subscribe { topics: vec![topic], group }
-            }
-            Step::Poll => Operation::Poll { max_records: 100, max_wait: POLL_WAIT },
-            Step::CommitPolled => Operation::Commit { at: None },
-            Step::ConfigureShareGroup => {
-                let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")];
-                let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
-                Operation::Groups(Box::new(GroupOperation::AlterConfigs(SHARE_GROUP.to_owned(), configs.into())))
-            }
-            Step::JoinShareGroup => {
-                ShareConsumerOperation::Subscribe(ShareConfig::new(SHARE_GROUP, vec![topic])).into()
-            }
-            Step::Acquire => ShareConsumerOperation::Poll { max_records: 100, max_wait: POLL_WAIT }.into(),
-            Step::Accept => self.acceptance.take()?,
-            Step::Exit => return None,
-        })
-    }
-
-    /// Records the outcome of the current step, and returns the next step.
-    fn advance(&mut self, outcome: Outcome, cx: &mut WorkloadContext<'_>) -> Step {
-        let history = &mut cx.shared.scaling.recovered;
-        match (self.step, outcome, history.transactions.last_mut()) {
-            (Step::Init | Step::Abort, ..) => Step::Begin,
-            (Step::Begin, ..) => Step::Produce,
-            (Step::Produce, Outcome::Produced { offset, .. }, Some(transaction)) => {
-                transaction.acknowledged = offset.map(|offset| (offset.0, cx.now));
-                Step::SendOffsets
-            }
-            (Step::SendOffsets, ..) if self.is_last || self.rng.per_mille(750) => Step::Commit,
-            (Step::SendOffsets, ..) => Step::Abort,
-            (Step::Commit, _, Some(transaction)) => {
-                transaction.is_committed = true;
-                if self.is_last { Step::IsolateOffsets } else { Step::Begin }
-            }
-            (Step::IsolateOffsets, ..) => Step::ReadOffsets,
-            (Step::ReadOffsets, Outcome::Positions { positions }, Some(transaction)) => {
-                history.last = Some(transaction.value());
-                self.is_finished = true;
-                let expected = history.transactions.len() as i64;
-                let observed = positions.first().map_or(-1, |(.., offset)| offset.0);
-                if observed != expected {
-                    let message = format!("Group {PRODUCER_GROUP} lost an offset that was committed after the faults.");
-                    let details = Details::new(format!("offset {expected}"), format!("offset {observed}"))
-                        .about([Subject::ConsumerGroup(PRODUCER_GROUP.to_owned())]);
-                    cx.recorder.report(DetailedViolation::new("lost-commit", message, details));
-                }
-                Step::Begin
-            }
-            (Step::IsolateRecords, ..) => Step::Subscribe,
-            (Step::Poll, Outcome::Polled { records, .. }, _) if !records.is_empty() => {
-                for record in records {
-                    history.consumed.extend(record.value);
-                }
-                Step::CommitPolled
-            }
-            (Step::Subscribe | Step::Poll | Step::CommitPolled, ..) => Step::Poll,
-            (Step::ConfigureShareGroup, ..) => Step::JoinShareGroup,
-            (Step::Acquire, Outcome::Acquired { records, .. }, _) if !records.is_empty() => {
-                let mut acknowledgements = Vec::new();
-                for acquired in records {
-                    acknowledgements.push(acquired.acknowledge(AcknowledgeType::Accept));
-                    history.acquired.extend(acquired.record.value);
-                }
-                let linger = Duration::from_millis(0);
-                self.acceptance = Some(ShareConsumerOperation::Acknowledge { acknowledgements, linger }.into());
-                Step::Accept
-            }
-            (Step::JoinShareGroup | Step::Acquire | Step::Accept, ..) => Step::Acquire,
-            (step, outcome, _) => panic!("unexpected outcome of step {step:?}: {outcome:?}"),
-        }
-    }
+/// One incarnation of a client. Its methods return `None` if it must exit.
+struct Client<'a> {
+    process: Process,
+    rng: &'a mut Rng,
 }
 
-impl Program for Client {
-    fn label(&self) -> String {
-        let role = match self.first {
-            Step::Init => "transactional producer",
-            Step::IsolateRecords => "group consumer",
-            _ => "share consumer",
-        };
-        format!("{role} of {RECOVERED_TOPIC}")
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.pending = PendingCalls::default();
-        self.step = self.first;
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn exits_for(&self) -> Option<u64> {
-        (self.step == Step::Exit).then_some(SECOND / 5)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_finished || !self.pending.is_idle() {
+impl Client<'_> {
+    async fn run(&mut self, role: Role) {
+        if self.is_complete() {
             return;
         }
-        // A consumer exits at the end, because its heartbeats would keep the cluster busy.
-        if cx.shared.scaling.recovered.is_complete() {
-            self.is_finished = true;
-            self.step = Step::Exit;
-            return;
+        self.process.waits_for(format!("the creation of {RECOVERED_TOPIC}"));
+        while !self.process.shared(|shared| shared.servers.topics.contains(RECOVERED_TOPIC)) {
+            self.process.wait(PAUSE).await;
         }
-        let has_topic = cx.shared.servers.topics.contains(RECOVERED_TOPIC);
-        match if has_topic { self.operation(cx) } else { None } {
-            Some(operation) => self.pending.begin((), operation, cx),
-            None => cx.wake = Some(cx.now + PAUSE),
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        self.step = match (result, self.step) {
-            (Ok(outcome), _) => self.advance(outcome, cx),
-            // A consumer that keeps running must notice the truncation too.
-            (Err(_), Step::CommitPolled) => Step::Poll,
-            (Err(_), Step::Accept) => Step::Acquire,
-            (Err(_), _) => Step::Exit,
+        let result = match role {
+            Role::Producer => self.produce().await,
+            Role::GroupConsumer => self.consume_in_group().await,
+            Role::ShareConsumer => self.consume_in_share_group().await,
         };
-        cx.wake = Some(cx.now + self.rng.between(1, 2 * PAUSE));
+        if result.is_none() {
+            self.process.set_unfinished(!self.is_complete());
+            self.process.exit(SECOND / 5).await;
+        }
     }
 
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        self.is_finished
+    fn history<T>(&self, access: impl FnOnce(&mut RecoveredHistory) -> T) -> T {
+        self.process.shared(|shared| access(&mut shared.scaling.recovered))
     }
 
-    fn waiting_for(&self) -> String {
-        format!("the last transaction of {RECOVERED_TOPIC}, in step {:?}", self.step)
+    fn is_complete(&self) -> bool {
+        self.history(|history| history.is_complete())
+    }
+
+    /// Waits between two calls. A consumer exits at the end, because its heartbeats would keep the cluster busy.
+    async fn pause(&mut self) -> Option<()> {
+        self.process.wait(self.rng.between(1, 2 * PAUSE)).await;
+        (!self.is_complete()).then_some(())
+    }
+
+    /// Makes a call. The caller pauses after it has recorded the outcome.
+    async fn call(&mut self, operation: Operation) -> Option<Outcome> {
+        let step = clipped(format!("{operation:?}"), 60);
+        self.process.waits_for(format!("the last transaction of {RECOVERED_TOPIC}, in step {step}"));
+        let outcome = self.process.call(operation).await.ok();
+        if outcome.is_none() {
+            self.pause().await;
+        }
+        outcome
+    }
+
+    async fn call_and_pause(&mut self, operation: Operation) -> Option<()> {
+        self.call(operation).await?;
+        self.pause().await
+    }
+
+    async fn produce(&mut self) -> Option<()> {
+        self.init().await?;
+        loop {
+            let is_last = self.begin().await?;
+            self.send_record().await?;
+            self.send_offsets().await?;
+            let commits = is_last || self.rng.per_mille(750);
+            self.pause().await?;
+            if commits {
+                self.commit().await?;
+            } else {
+                self.call_and_pause(Operation::AbortTransaction).await?;
+            }
+            if is_last {
+                return self.check_offsets().await;
+            }
+        }
+    }
+
+    async fn init(&mut self) -> Option<()> {
+        let is_new_id = self.rng.per_mille(500);
+        self.history(|history| history.id += u32::from(is_new_id));
+        let id = self.history(|history| history.id);
+        let mut config = TransactionConfig::new(transactional_id(id));
+        config.timeout = Duration::from_millis(self.rng.between(1_000, 6_000));
+        if self.rng.per_mille(400) {
+            config.protocol = Some(TransactionProtocol::V1);
+            self.history(|history| history.old_protocol_ids.push(id));
+        }
+        self.call_and_pause(Operation::InitTransactions { config }).await
+    }
+
+    /// Returns whether the transaction is the last one, which begins after the cluster has settled.
+    async fn begin(&mut self) -> Option<bool> {
+        let is_last = self.process.with(|cx| cx.now >= cx.faults_end);
+        while is_last && self.process.shared(|it| it.scaling.unsettled.is_some() || it.scaling.may_have_orphans) {
+            self.process.waits_for("the cluster to settle before the last transaction");
+            self.process.wait(PAUSE).await;
+        }
+        self.call_and_pause(Operation::BeginTransaction).await?;
+        Some(is_last)
+    }
+
+    async fn send_record(&mut self) -> Option<()> {
+        let transaction = Transaction {
+            id: self.history(|history| history.id),
+            sent_at: self.process.time(),
+            acknowledged: None,
+            may_be_committed: false,
+            is_committed: false,
+        };
+        self.history(|history| history.transactions.push(transaction));
+        let timestamp = Some(self.process.with(|cx| cx.clocks.wall));
+        let record = Record { key: None, value: Some(transaction.value()), headers: Vec::new(), timestamp };
+        match self.call(Operation::Produce { topic: RECOVERED_TOPIC.to_owned(), partition: Some(0), record }).await? {
+            Outcome::Produced { offset, .. } => {
+                let acknowledged = offset.map(|offset| (offset.0, self.process.time()));
+                self.transaction(|transaction| transaction.acknowledged = acknowledged);
+            }
+            other => panic!("unexpected outcome for a produce call: {other:?}"),
+        }
+        self.pause().await
+    }
+
+    /// Gives `access` the transaction of the latest record.
+    fn transaction<T>(&self, access: impl FnOnce(&mut Transaction) -> T) -> T {
+        self.history(|history| access(history.transactions.last_mut().expect("the producer has sent a record")))
+    }
+
+    /// Returns the offset that the current transaction commits.
+    fn offset(&self) -> i64 {
+        self.history(|history| history.transactions.len() as i64)
+    }
+
+    async fn send_offsets(&mut self) -> Option<Outcome> {
+        let topic = RECOVERED_TOPIC.to_owned();
+        let offsets =
+            vec![OffsetToCommit { topic, topic_id: TopicId::ZERO, partition: 0, next: Offset(self.offset()) }];
+        self.call(Operation::SendOffsetsToTransaction { offsets, group: GroupMetadata::new(PRODUCER_GROUP) }).await
+    }
+
+    async fn commit(&mut self) -> Option<()> {
+        self.transaction(|transaction| transaction.may_be_committed = true);
+        self.call(Operation::CommitTransaction).await?;
+        self.transaction(|transaction| transaction.is_committed = true);
+        self.pause().await
+    }
+
+    /// Reads back the offset of the last transaction.
+    async fn check_offsets(&mut self) -> Option<()> {
+        self.call_and_pause(Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted }).await?;
+        let observed = match self.call(Operation::GroupPositions { group: PRODUCER_GROUP.to_owned() }).await? {
+            Outcome::Positions { positions } => positions.first().map_or(-1, |(.., offset)| offset.0),
+            other => panic!("unexpected outcome for a read of offsets: {other:?}"),
+        };
+        let value = self.transaction(|transaction| transaction.value());
+        self.history(|history| history.last = Some(value));
+        let expected = self.offset();
+        if observed != expected {
+            let message = format!("Group {PRODUCER_GROUP} lost an offset that was committed after the faults.");
+            let details = Details::new(format!("offset {expected}"), format!("offset {observed}"))
+                .about([Subject::ConsumerGroup(PRODUCER_GROUP.to_owned())]);
+            self.process.history(|history| history.report(DetailedViolation::new("lost-commit", message, details)));
+        }
+        Some(())
+    }
+
+    async fn consume_in_group(&mut self) -> Option<()> {
+        self.call_and_pause(Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted }).await?;
+        let mut group = GroupConfig::new(CONSUMER_GROUP);
+        group.session = Duration::from_secs(2);
+        group.heartbeat = Duration::from_millis(500);
+        group.rebalance = Duration::from_secs(2);
+        group.reset = OffsetSpec::Earliest;
+        self.call_and_pause(Operation::Subscribe { topics: vec![RECOVERED_TOPIC.to_owned()], group }).await?;
+        loop {
+            let outcome = self.call(Operation::Poll { max_records: 100, max_wait: POLL_WAIT }).await?;
+            if let Outcome::Polled { records, .. } = outcome
+                && !records.is_empty()
+            {
+                self.history(|history| history.consumed.extend(records.into_iter().filter_map(|it| it.value)));
+                self.pause().await?;
+                // A consumer that keeps running after a failure must notice the truncation too.
+                let _ = self.process.call(Operation::Commit { at: None }).await;
+            }
+            self.pause().await?;
+        }
+    }
+
+    async fn consume_in_share_group(&mut self) -> Option<()> {
+        let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")];
+        let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
+        let configure = GroupOperation::AlterConfigs(SHARE_GROUP.to_owned(), configs.into());
+        self.call_and_pause(Operation::Groups(Box::new(configure))).await?;
+        let config = ShareConfig::new(SHARE_GROUP, vec![RECOVERED_TOPIC.to_owned()]);
+        self.call_and_pause(ShareConsumerOperation::Subscribe(config).into()).await?;
+        loop {
+            let outcome =
+                self.call(ShareConsumerOperation::Poll { max_records: 100, max_wait: POLL_WAIT }.into()).await?;
+            if let Outcome::Acquired { records, .. } = outcome
+                && !records.is_empty()
+            {
+                let acknowledgements = records.iter().map(|it| it.acknowledge(AcknowledgeType::Accept)).collect();
+                self.history(|history| history.acquired.extend(records.into_iter().filter_map(|it| it.record.value)));
+                self.pause().await?;
+                let accept = ShareConsumerOperation::Acknowledge { acknowledgements, linger: Duration::from_millis(0) };
+                // This consumer also keeps running after a failure.
+                let _ = self.process.call(accept.into()).await;
+            }
+            self.pause().await?;
+        }
     }
 }

@@ -8,19 +8,20 @@
 //! may then be missing only if its producer had not written a later one that the recovery keeps.
 
 use bytes::Bytes;
-use tidelog_client::{
-    CallId, Config, Election, Failure, Operation, Outcome, PartitionOperation, PartitionResult, Record,
-};
+use tidelog_client::{Config, Election, Operation, Outcome, PartitionOperation, PartitionResult, Record};
 use tidelog_properties::model::TRANSACTIONS_TOPIC;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, Scenario};
 use crate::workload::log_reader::{Log, LogReader};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{Process, Workload};
+use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::recovered_history::Transaction;
+use crate::workload::shared_state::SharedState;
 use crate::workload::topic_creator::TopicCreator;
 use crate::workload::topic_names::RECOVERED_TOPIC;
 
@@ -41,35 +42,16 @@ pub(crate) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>
         creator.set_replication_factor(replicas.into());
     }
     let writer = Writer {
-        config,
-        pending: PendingCalls::default(),
         acknowledged: Vec::new(),
         reported: Vec::new(),
-        reader: LogReader::new(vec![RECOVERED_TOPIC.to_owned()]),
         coordinators_given_up: Vec::new(),
         has_clients: scenario.recovers_coordinators(),
-        is_checked: false,
         expires,
     };
-    [Box::new(creator), Box::new(writer)]
+    [Box::new(creator), Workload::new(format!("writer of {RECOVERED_TOPIC}"), config, writer, Writer::run)]
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Call {
-    /// Writes a record whose value is the time of the call.
-    Write(u64),
-    Recover {
-        is_dry_run: bool,
-        given_up_at: u64,
-    },
-    Read,
-    DeleteRecords,
-}
-
-#[derive(Debug)]
 struct Writer {
-    config: Config,
-    pending: PendingCalls<Call>,
     /// The offset of each record, and when it was sent.
     acknowledged: Vec<(i64, u64)>,
     /// Each end that a recovery reported, and when its brokers were given up.
@@ -78,25 +60,81 @@ struct Writer {
     coordinators_given_up: Vec<u64>,
     /// Whether the topic has a transactional producer and two groups.
     has_clients: bool,
-    reader: LogReader,
-    is_checked: bool,
     /// Whether the topic has a retention.
     expires: bool,
 }
 
 impl Writer {
-    fn recover(
-        &mut self,
-        partitions: Vec<(String, i32)>,
-        is_dry_run: bool,
-        given_up_at: u64,
-        cx: &mut WorkloadContext<'_>,
-    ) {
-        cx.shared.scaling.recovering_until = cx.now + 3 * SECOND;
-        cx.shared.scaling.may_have_orphans |= !is_dry_run;
-        let election = Election::Unclean { is_dry_run, may_be_empty: false };
-        let operation = PartitionOperation::Elect(election, Some(partitions));
-        self.pending.begin(Call::Recover { is_dry_run, given_up_at }, Operation::Partitions(Box::new(operation)), cx);
+    async fn run(&mut self, process: Process) {
+        process.waits_for(format!("the records of {RECOVERED_TOPIC}"));
+        let new_reader = || LogReader::new(vec![RECOVERED_TOPIC.to_owned()]);
+        let mut reader = new_reader();
+        // A recovery may interrupt the final read, so each turn makes only one of its calls.
+        loop {
+            let has_topic = process.shared(|shared| shared.servers.topics.contains(RECOVERED_TOPIC));
+            if let Some(given_up_at) = process.shared(|shared| shared.scaling.given_up_at) {
+                self.recover(&process, given_up_at).await;
+            } else if has_topic && process.with(|cx| cx.now < cx.faults_end) {
+                self.write(&process).await;
+            } else if has_topic && process.shared(|shared| self.may_read(shared)) {
+                if let Some(before) = process.shared(|shared| shared.scaling.unreadable_below.take()) {
+                    delete_unreadable_records(&process, before).await;
+                } else if let Some(operation) = reader.next() {
+                    match process.call(operation).await {
+                        Ok(outcome) => reader.completed(outcome),
+                        Err(_) => reader = new_reader(),
+                    }
+                } else {
+                    break;
+                }
+            }
+            process.wait(PAUSE).await;
+        }
+        process.with(|cx| self.check(reader.logs.values().next().unwrap_or(&Log::default()), cx));
+    }
+
+    fn may_read(&self, shared: &SharedState) -> bool {
+        let awaits_clients = self.has_clients && !shared.scaling.recovered.is_complete();
+        shared.scaling.unsettled.is_none() && !awaits_clients && shared.damage.watched.is_empty()
+    }
+
+    /// Writes a record whose value is the time of the call.
+    async fn write(&mut self, process: &Process) {
+        let sent_at = process.time();
+        let timestamp = Some(process.with(|cx| cx.clocks.wall));
+        let record = Record { key: None, value: Some(sent_at.to_string().into()), headers: Vec::new(), timestamp };
+        let produce = Operation::Produce { topic: RECOVERED_TOPIC.to_owned(), partition: Some(0), record };
+        if let Ok(Outcome::Produced { offset: Some(offset), .. }) = process.call(produce).await {
+            self.acknowledged.push((offset.0, sent_at));
+        }
+    }
+
+    /// Recovers the partitions that were given up, as far as a dry run succeeds for them.
+    async fn recover(&mut self, process: &Process, given_up_at: u64) {
+        let mut partitions = process.shared(|shared| shared.scaling.given_up.clone());
+        for is_dry_run in [true, false] {
+            process.with(|cx| {
+                cx.shared.scaling.recovering_until = cx.now + 3 * SECOND;
+                cx.shared.scaling.may_have_orphans |= !is_dry_run;
+            });
+            let election = Election::Unclean { is_dry_run, may_be_empty: false };
+            let elect = Operation::Partitions(Box::new(PartitionOperation::Elect(election, Some(partitions))));
+            let Ok(Outcome::PartitionResults { results }) = process.call(elect).await else { return };
+            partitions = self.on_recovery(results, given_up_at);
+            if partitions.is_empty() {
+                return;
+            }
+        }
+        process.shared(|shared| {
+            if partitions.iter().any(|(topic, _)| topic != RECOVERED_TOPIC) {
+                shared.count_work("coordinator_recovered", 1);
+            }
+            let scaling = &mut shared.scaling;
+            scaling.given_up.retain(|partition| !partitions.contains(partition));
+            if scaling.given_up.is_empty() {
+                scaling.has_recovered = scaling.given_up_at.take().is_some();
+            }
+        });
     }
 
     /// Records what a recovery or its dry run has reported, and returns the partitions for which it succeeded.
@@ -179,90 +217,9 @@ impl Writer {
     }
 }
 
-impl Program for Writer {
-    fn label(&self) -> String {
-        format!("writer of {RECOVERED_TOPIC}")
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.pending = PendingCalls::default();
-        self.reader = LogReader::new(vec![RECOVERED_TOPIC.to_owned()]);
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_checked || !self.pending.is_idle() {
-            return;
-        }
-        let has_topic = cx.shared.servers.topics.contains(RECOVERED_TOPIC);
-        let awaits_clients = self.has_clients && !cx.shared.scaling.recovered.is_complete();
-        if let Some(given_up_at) = cx.shared.scaling.given_up_at {
-            self.recover(cx.shared.scaling.given_up.clone(), true, given_up_at, cx);
-        } else if has_topic && cx.now < cx.faults_end {
-            let value = Some(cx.now.to_string().into());
-            let record = Record { key: None, value, headers: Vec::new(), timestamp: Some(cx.clocks.wall) };
-            let operation = Operation::Produce { topic: RECOVERED_TOPIC.to_owned(), partition: Some(0), record };
-            self.pending.begin(Call::Write(cx.now), operation, cx);
-        } else if !has_topic
-            || cx.shared.scaling.unsettled.is_some()
-            || awaits_clients
-            || !cx.shared.damage.watched.is_empty()
-        {
-            cx.wake = Some(cx.now + PAUSE);
-        } else if let Some(before) = cx.shared.scaling.unreadable_below.take() {
-            // The manual's remedy for remote segments that have lost their objects.
-            cx.shared.count_work("unreadable_records_deleted", 1);
-            let operation =
-                Operation::DeleteRecords { topic: RECOVERED_TOPIC.to_owned(), partition: 0, before: Some(before) };
-            self.pending.begin(Call::DeleteRecords, operation, cx);
-        } else if let Some(operation) = self.reader.next() {
-            self.pending.begin(Call::Read, operation, cx);
-        } else {
-            self.check(self.reader.logs.values().next().unwrap_or(&Log::default()), cx);
-            self.is_checked = true;
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        cx.wake = Some(cx.now + PAUSE);
-        match (self.pending.end(call), result) {
-            (Call::Write(sent_at), Ok(Outcome::Produced { offset: Some(offset), .. })) => {
-                self.acknowledged.push((offset.0, sent_at));
-            }
-            (Call::Recover { is_dry_run, given_up_at }, Ok(Outcome::PartitionResults { results })) => {
-                let recovered = self.on_recovery(results, given_up_at);
-                if recovered.is_empty() {
-                    return;
-                }
-                if is_dry_run {
-                    return self.recover(recovered, false, given_up_at, cx);
-                }
-                if recovered.iter().any(|(topic, _)| topic != RECOVERED_TOPIC) {
-                    cx.shared.count_work("coordinator_recovered", 1);
-                }
-                let shared = &mut cx.shared.scaling;
-                shared.given_up.retain(|partition| !recovered.contains(partition));
-                if shared.given_up.is_empty() {
-                    shared.has_recovered = shared.given_up_at.take().is_some();
-                }
-            }
-            (Call::Read, Ok(outcome)) => self.reader.completed(outcome),
-            (Call::Read, Err(_)) => self.reader = LogReader::new(vec![RECOVERED_TOPIC.to_owned()]),
-            (Call::Write(_) | Call::Recover { .. } | Call::DeleteRecords, _) => {}
-        }
-    }
-
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        self.is_checked
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("the records of {RECOVERED_TOPIC}")
-    }
+/// The manual's remedy for remote segments that have lost their objects.
+async fn delete_unreadable_records(process: &Process, before: Offset) {
+    process.shared(|shared| shared.count_work("unreadable_records_deleted", 1));
+    let delete = Operation::DeleteRecords { topic: RECOVERED_TOPIC.to_owned(), partition: 0, before: Some(before) };
+    let _ = process.call(delete).await;
 }

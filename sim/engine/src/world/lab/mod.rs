@@ -294,7 +294,7 @@ impl LabRun {
         }
         if rt.scenario.variations.scaling.is_some() {
             let config = workload::lab::own_config("lab-scaler", &self.spec, rt.scenario.seed);
-            clients.add(rt, network, Box::new(workload::scaling::LabOperator::new(config)), 1);
+            clients.add(rt, network, workload::scaling::lab_operator(config), 1);
         }
         network.sent.is_counting = true;
         rt.scenario.chaos = end;
