@@ -16,8 +16,8 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
         (client_config(scenario, name, &mut rng), rng)
     };
     vec![
-        Box::new(operator::TieringOperator::new(scenario, spec, client("tiering-operator", 0))),
-        Box::new(reader::HistoryReader::new(client("history-reader", 1))),
-        Box::new(reader::HistoryReader::new(client("history-reader", 2))),
+        operator::workload(scenario, spec, client("tiering-operator", 0)),
+        reader::workload(client("history-reader", 1)),
+        reader::workload(client("history-reader", 2)),
     ]
 }

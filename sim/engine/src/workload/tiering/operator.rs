@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_client::{CallId, Config, Failure, NodeOperation, Operation, Outcome, Record};
+use tidelog_client::{Config, Failure, NodeOperation, Operation, Outcome, Record};
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::level::FeatureLevel;
@@ -14,7 +14,7 @@ use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, Scenario, TieringSpec};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{CallResult, InFlight, Process, Workload};
 use crate::workload::topic_names::ARCHIVE_PREFIX;
 
 const ENABLE: &str = "remote.storage.enable";
@@ -30,7 +30,7 @@ const TAKEOVERS: u64 = 50;
 const WATCH_PAUSE: u64 = SECOND / 2;
 const WRITES_PENDING_MAX: usize = 10;
 
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 enum Call {
     Describe,
     Enable(TopicId),
@@ -40,10 +40,8 @@ enum Call {
     Write,
 }
 
-#[derive(Debug)]
-pub(super) struct TieringOperator {
+struct TieringOperator {
     spec: TieringSpec,
-    config: Config,
     rng: Rng,
     replicas: i16,
     /// The operator's own topic, unless it makes no changes.
@@ -61,10 +59,6 @@ pub(super) struct TieringOperator {
     /// The topics whose uploads may be stopped.
     stopped: BTreeSet<String>,
     last_written: i64,
-    pending: PendingCalls<Call>,
-    pending_writes: usize,
-    is_busy: bool,
-    is_draining: bool,
 }
 
 fn alter(name: &str, configs: &[(&str, Option<&str>)]) -> Operation {
@@ -72,28 +66,53 @@ fn alter(name: &str, configs: &[(&str, Option<&str>)]) -> Operation {
     Operation::AlterTopic { name: name.to_owned(), configs }
 }
 
+pub(super) fn workload(scenario: &Scenario, spec: TieringSpec, (mut config, rng): (Config, Rng)) -> Box<Workload> {
+    config.request_timeout = Duration::from_secs(1);
+    config.delivery_timeout = Duration::from_secs(2);
+    config.idempotent = false;
+    let operator = TieringOperator {
+        spec,
+        rng,
+        replicas: scenario.brokers.min(3) as i16,
+        own: (spec.changes > 0).then(|| format!("{ARCHIVE_PREFIX}0")),
+        may_purge: scenario.variations.scaling.is_none_or(|spec| spec.controllers == 0),
+        is_upgrading: !scenario.starts_with(FeatureLevel::TIERED_STORAGE),
+        compacts_until: 0,
+        topics: BTreeMap::new(),
+        handled: BTreeSet::new(),
+        stopped: BTreeSet::new(),
+        last_written: 0,
+    };
+    Workload::new("operator of tiered storage", config, operator, TieringOperator::run).until_drained()
+}
+
 impl TieringOperator {
-    pub(super) fn new(scenario: &Scenario, spec: TieringSpec, (mut config, rng): (Config, Rng)) -> Self {
-        config.request_timeout = Duration::from_secs(1);
-        config.delivery_timeout = Duration::from_secs(2);
-        config.idempotent = false;
-        Self {
-            spec,
-            config,
-            rng,
-            replicas: scenario.brokers.min(3) as i16,
-            own: (spec.changes > 0).then(|| format!("{ARCHIVE_PREFIX}0")),
-            may_purge: scenario.variations.scaling.is_none_or(|spec| spec.controllers == 0),
-            is_upgrading: !scenario.starts_with(FeatureLevel::TIERED_STORAGE),
-            compacts_until: 0,
-            topics: BTreeMap::new(),
-            handled: BTreeSet::new(),
-            stopped: BTreeSet::new(),
-            last_written: 0,
-            pending: PendingCalls::default(),
-            pending_writes: 0,
-            is_busy: false,
-            is_draining: false,
+    /// Each turn starts a write, and another call unless one is in flight.
+    async fn run(&mut self, process: Process) {
+        process.waits_for("its calls to end, and all uploads to resume");
+        // The run waits for a task, but no longer once it is killed.
+        let start = |operation: Operation| process.spawn(async move |process| process.call(operation).await);
+        let mut calls: InFlight<Call> = InFlight::new();
+        loop {
+            let writes = calls.tags().filter(|call| **call == Call::Write).count();
+            if writes == calls.len()
+                && let Some((call, operation)) = self.next_call(&process, calls.is_empty())
+            {
+                calls.push(call, start(operation));
+            }
+            if let Some(own) = self.own.clone().filter(|own| self.topics.contains_key(own))
+                && !process.is_draining()
+                && writes < WRITES_PENDING_MAX
+            {
+                calls.push(Call::Write, start(self.write(&process, own)));
+            }
+            process.set_unfinished(!self.stopped.is_empty());
+            let has_work = !process.is_draining() || !self.stopped.is_empty();
+            let mut pause = process.rest(if has_work { self.rng.between(1, 2 * PAUSE) } else { WATCH_PAUSE });
+            while let Some((call, result)) = calls.next_before(&mut pause).await {
+                self.on_result(&process, call, result);
+                process.set_unfinished(!self.stopped.is_empty());
+            }
         }
     }
 
@@ -171,12 +190,16 @@ impl TieringOperator {
         Some((Call::Resume(name.clone()), alter(name, &[(COPY_DISABLE, Some("false"))])))
     }
 
-    fn next_call(&mut self, now: u64, is_store_ahead: bool) -> Option<(Call, Operation)> {
+    /// `is_alone` tells whether no write is in flight.
+    fn next_call(&mut self, process: &Process, is_alone: bool) -> Option<(Call, Operation)> {
+        let now = process.time();
+        let is_store_ahead = process.shared(|shared| shared.is_store_ahead);
+        let is_idle = process.is_draining() && self.stopped.is_empty() && is_alone;
         // The pause lets the brokers restart and the records expire meanwhile.
-        if is_store_ahead && self.rng.per_mille(if self.idle() { 1_000 } else { TAKEOVERS }) {
+        if is_store_ahead && self.rng.per_mille(if is_idle { 1_000 } else { TAKEOVERS }) {
             return Some((Call::Change, Operation::Nodes(NodeOperation::TakeOverStore { accepts_loss: false })));
         }
-        if self.is_draining {
+        if process.is_draining() {
             return self.resume();
         }
         if self.topics.is_empty() || self.rng.per_mille(DESCRIPTIONS) {
@@ -199,54 +222,14 @@ impl TieringOperator {
         Some((Call::Enable(*id), self.enable(name)))
     }
 
-    fn write(&mut self, topic: String, cx: &mut WorkloadContext<'_>) {
+    fn write(&mut self, process: &Process, topic: String) -> Operation {
         let key = Some(self.rng.below(8).to_string().into());
-        let value = Some(format!("{:1$}", cx.now, self.rng.below(900) as usize).into());
-        let record = Record { key, value, headers: Vec::new(), timestamp: Some(cx.clocks.wall) };
-        self.pending_writes += 1;
-        self.pending.begin(Call::Write, Operation::Produce { topic, partition: Some(0), record }, cx);
-    }
-}
-
-impl Program for TieringOperator {
-    fn label(&self) -> String {
-        "operator of tiered storage".to_owned()
+        let value = Some(format!("{:1$}", process.time(), self.rng.below(900) as usize).into());
+        let record = Record { key, value, headers: Vec::new(), timestamp: Some(process.with(|cx| cx.clocks.wall)) };
+        Operation::Produce { topic, partition: Some(0), record }
     }
 
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.pending = PendingCalls::default();
-        self.pending_writes = 0;
-        self.is_busy = false;
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !self.is_busy
-            && let Some((call, operation)) = self.next_call(cx.now, cx.shared.is_store_ahead)
-        {
-            self.is_busy = true;
-            self.pending.begin(call, operation, cx);
-        }
-        if let Some(own) = self.own.clone().filter(|own| self.topics.contains_key(own))
-            && !self.is_draining
-            && self.pending_writes < WRITES_PENDING_MAX
-        {
-            self.write(own, cx);
-        }
-        let has_work = !self.is_draining || !self.stopped.is_empty();
-        cx.wake = Some(cx.now + if has_work { self.rng.between(1, 2 * PAUSE) } else { WATCH_PAUSE });
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        let call = self.pending.end(call);
-        match call {
-            Call::Write => self.pending_writes -= 1,
-            _ => self.is_busy = false,
-        }
+    fn on_result(&mut self, process: &Process, call: Call, result: CallResult) {
         let error = match result {
             Err(Failure::Definite { error, .. }) => Some(error),
             _ => None,
@@ -259,10 +242,10 @@ impl Program for TieringOperator {
             }
             (Call::Enable(id), Ok(_)) => {
                 self.handled.insert(id);
-                cx.shared.count_work("tiering_enabled", 1);
+                process.shared(|shared| shared.count_work("tiering_enabled", 1));
             }
             (Call::Enable(id), _) if error == Some(ErrorCode::InvalidConfig) => {
-                cx.shared.count_work("tiering_refused", 1);
+                process.shared(|shared| shared.count_work("tiering_refused", 1));
                 if !self.is_upgrading {
                     self.handled.insert(id);
                 }
@@ -275,17 +258,5 @@ impl Program for TieringOperator {
             (Call::Write, Ok(Outcome::Produced { offset: Some(offset), .. })) => self.last_written = offset.0,
             _ => {}
         }
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.is_draining && self.stopped.is_empty() && self.pending.is_idle()
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("{:?} (operator of tiered storage)", self.pending.first())
     }
 }
