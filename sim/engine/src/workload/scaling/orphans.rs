@@ -79,7 +79,7 @@ impl Command<'_> {
     }
 
     async fn find_orphans(&mut self, partition: &Partition) -> Option<Vec<ActiveProducer>> {
-        let mut suspects = self.list_open(partition).await?;
+        let mut suspects = self.list_open(partition, true).await?;
         let mut next_id = Some(0);
         while let Some(id) = next_id.filter(|_| !suspects.is_empty()) {
             match self.operator.call(Operation::DescribeTransaction { transactional_id: transactional_id(id) }).await {
@@ -93,7 +93,7 @@ impl Command<'_> {
         }
         if !suspects.is_empty() {
             // A transaction that has ended in the meantime is not open at its coordinator either.
-            let still_open = self.list_open(partition).await?;
+            let still_open = self.list_open(partition, false).await?;
             let key = |producer: &ActiveProducer| (producer.producer_id, producer.transaction_start);
             suspects.retain(|suspect| still_open.iter().any(|producer| key(producer) == key(suspect)));
         }
@@ -101,12 +101,12 @@ impl Command<'_> {
     }
 
     /// Returns the producers that have an open transaction in a partition.
-    async fn list_open(&self, partition: &Partition) -> Option<Vec<ActiveProducer>> {
+    async fn list_open(&self, partition: &Partition, may_be_missing: bool) -> Option<Vec<ActiveProducer>> {
         let (topic, partition) = partition.clone();
         let mut producers = match self.operator.call(Operation::DescribeProducers { topic, partition }).await {
             Ok(Outcome::Producers { producers }) => producers,
             // No group has been used yet.
-            Err(Failure::Definite { error: ErrorCode::UnknownTopicOrPartition, .. }) => Vec::new(),
+            Err(Failure::Definite { error: ErrorCode::UnknownTopicOrPartition, .. }) if may_be_missing => Vec::new(),
             _ => return None,
         };
         producers.retain(|producer| producer.transaction_start.is_some());
