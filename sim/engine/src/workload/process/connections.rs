@@ -46,6 +46,12 @@ impl Process {
         Connection { process: self.clone(), id }
     }
 
+    /// Returns the open raw connections to a broker, oldest first.
+    pub(crate) fn connections_to(&self, node: i32) -> Vec<Connection> {
+        let ids = self.network(|network| network.raw.to(node));
+        ids.into_iter().map(|id| Connection { process: self.clone(), id }).collect()
+    }
+
     /// Returns the open raw connections, oldest first.
     pub(crate) fn connections(&self) -> Vec<Connection> {
         let ids = self.network(|network| network.raw.all());

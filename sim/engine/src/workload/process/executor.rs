@@ -263,6 +263,9 @@ impl Program for Workload {
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if self.process.0.status.borrow().exits_at_timer_for.is_some() {
+            return;
+        }
         if matches!(self.function, Function::Stopped) {
             self.reset_mailbox();
             self.function = Function::Running((self.start)(self.process.clone()));
@@ -309,12 +312,14 @@ impl Program for Workload {
         let mut status = self.process.0.status.borrow_mut();
         status.incarnation = incarnation;
         status.exits_for = None;
+        status.exits_at_timer_for = None;
         status.deferred_kill = None;
         config_for_incarnation(&self.config, incarnation)
     }
 
     fn exits_for(&self) -> Option<u64> {
-        self.process.0.status.borrow().exits_for
+        let status = self.process.0.status.borrow();
+        status.exits_for.or(status.exits_at_timer_for)
     }
 
     fn defer_kill(&mut self, now: u64, down: u64) -> bool {

@@ -51,6 +51,7 @@ pub(super) struct Status {
     pub(super) is_ready: bool,
     pub(super) incarnation: u64,
     pub(super) exits_for: Option<u64>,
+    pub(super) exits_at_timer_for: Option<u64>,
     pub(super) deferred_kill: Option<DeferredKill>,
 }
 

@@ -65,6 +65,26 @@ impl Process {
         self.0.mailbox.borrow_mut().call(operation)
     }
 
+    /// Starts all operations at once, and gives each to `handle` when its result arrives. `handle` returns a pause,
+    /// which replaces the previous one. The future completes after the pause of the last result.
+    pub(crate) async fn call_together(
+        &self,
+        operations: Vec<Operation>,
+        handle: &mut dyn FnMut(Operation, CallResult) -> u64,
+    ) {
+        let mut calls = InFlight::new();
+        for operation in operations {
+            calls.push(operation.clone(), self.call(operation));
+        }
+        let mut pause = None;
+        while let Some((operation, result)) = calls.next().await {
+            pause = Some(self.wait(handle(operation, result)));
+        }
+        if let Some(pause) = pause {
+            pause.await;
+        }
+    }
+
     /// Returns the virtual time.
     pub(crate) fn time(&self) -> u64 {
         self.0.mailbox.borrow().time
@@ -171,6 +191,12 @@ impl Process {
         loop {
             std::future::pending::<()>().await;
         }
+    }
+
+    /// Ends the process at its next wake-up, also if that is a skipped turn. Until then, it still receives results. It
+    /// starts again after `down`.
+    pub(crate) fn exit_at_next_timer(&self, down: u64) {
+        self.0.status.borrow_mut().exits_at_timer_for = Some(down);
     }
 
     /// Returns the downtime of a kill that the workload [has deferred](Workload::deferring_kills). It should

@@ -58,6 +58,33 @@ fn kill_drops_the_function_and_its_tasks_but_keeps_the_state() {
 }
 
 #[test]
+fn function_that_has_returned_does_not_start_again_after_a_kill() {
+    let mut it = workload((), async |(), process| process.wait(10).await);
+    step(0, |cx| it.wake(cx));
+    step(10, |cx| it.wake(cx));
+    it.restarted(1);
+    assert_eq!(step(20, |cx| it.wake(cx)).wake, None);
+    assert!(it.idle());
+}
+
+#[test]
+fn process_exits_after_the_pause_of_its_last_result() {
+    let mut it = workload((), async |(), process| {
+        let mut handle = |_, _| {
+            process.exit_at_next_timer(500);
+            50
+        };
+        process.call_together(vec![Operation::BeginTransaction, Operation::CommitTransaction], &mut handle).await;
+        panic!("the function has continued instead of exiting");
+    });
+    let [first, second] = step(0, |cx| it.wake(cx)).calls[..] else { panic!("two calls") };
+    assert_eq!(step(10, |cx| it.completed(second, Ok(Outcome::Done), cx)).wake, Some(60));
+    assert_eq!(step(20, |cx| it.completed(first, Ok(Outcome::Done), cx)).wake, Some(70));
+    step(70, |cx| it.wake(cx));
+    assert_eq!(it.exits_for(), Some(500));
+}
+
+#[test]
 fn request_ends_when_its_connection_closes() {
     let mut it = workload((), async |(), process| {
         let request = RequestBody::ApiVersions(Default::default());
