@@ -5,18 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use futures_util::future::join_all;
+use tidelog_client::Config;
 use tidelog_protocol::kafka::messages::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::security::{AclOperation, AclPermission, PatternType, ResourceType};
 
 use super::accounts::{self, Grant, MECHANISM, SALTED_PASSWORDS, SALTS};
-use super::{changes, one};
+use super::{changes, one, send_to_any_broker};
 use crate::scenario::security::ITERATIONS;
 use crate::scenario::{LoginSpec, SECOND, Scenario};
-use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::RawConnections;
+use crate::workload::process::{Process, Workload};
 use crate::workload::shared_state::Passwords;
 
 /// The time after which a restoration is sent again unless it has succeeded, in microseconds.
@@ -24,26 +24,36 @@ const RETRY_INTERVAL: u64 = SECOND / 2;
 /// The quotas, in bytes per second. Zero removes one.
 const RATES: [u32; 3] = [0, 8_000, 40_000];
 
-#[derive(Debug)]
-pub(super) struct AccountAdmin {
+pub(super) fn workload(scenario: &Scenario, spec: LoginSpec, (config, rng): (Config, Rng)) -> Box<Workload> {
+    let grants = accounts::grants(scenario);
+    let admin = AccountAdmin {
+        spec,
+        brokers: scenario.brokers,
+        faults_end: scenario.chaos,
+        is_finished: grants.is_empty(),
+        grants,
+        rng,
+        passwords: Passwords::default(),
+        quotas: BTreeSet::new(),
+        is_restored: false,
+    };
+    Workload::new("account admin", config, admin, AccountAdmin::run).connecting_as("account-admin", 9092)
+}
+
+struct AccountAdmin {
     spec: LoginSpec,
-    brokers: u64,
+    brokers: u32,
     faults_end: u64,
     grants: Vec<Grant>,
-    config: Config,
     rng: Rng,
-    /// A request is tagged with the number of its restoration, or with 0.
-    connections: RawConnections<u64>,
     /// The passwords that the cluster is meant to have.
     passwords: Passwords,
     /// The quotas that were ever set, as user and key.
     quotas: BTreeSet<(&'static str, &'static str)>,
-    /// The number of the latest restoration, and how many of its requests have yet to succeed.
-    restoration: (u64, usize),
+    /// Whether a restoration has succeeded since the last change.
     is_restored: bool,
-    /// Whether the latest restoration began after all other requests had completed, and after the faults.
-    is_final: bool,
-    is_draining: bool,
+    /// Whether one has succeeded that began after the faults, and after all other requests had completed.
+    is_finished: bool,
 }
 
 fn has_succeeded(response: &ResponseBody) -> bool {
@@ -57,22 +67,48 @@ fn has_succeeded(response: &ResponseBody) -> bool {
 }
 
 impl AccountAdmin {
-    pub(super) fn new(scenario: &Scenario, spec: LoginSpec, (config, rng): (Config, Rng)) -> Self {
-        Self {
-            spec,
-            brokers: scenario.brokers.into(),
-            faults_end: scenario.chaos,
-            grants: accounts::grants(scenario),
-            config,
-            rng,
-            connections: RawConnections::named("account-admin"),
-            passwords: Passwords::default(),
-            quotas: BTreeSet::new(),
-            restoration: (0, 0),
-            is_restored: false,
-            is_final: false,
-            is_draining: false,
+    async fn run(&mut self, process: Process) {
+        process.waits_for("the users and their rights to be restored");
+        while !self.is_finished {
+            process.shared(|shared| shared.passwords = self.passwords.clone());
+            if process.is_draining() {
+                self.finish(&process).await;
+            } else if self.is_restored {
+                self.change(&process).await;
+            } else {
+                let pause = process.wait(RETRY_INTERVAL);
+                self.is_restored = process.timeout(RETRY_INTERVAL, self.restore(&process)).await == Some(true);
+                pause.await;
+            }
         }
+        process.close_connections();
+    }
+
+    /// Sometimes sends a change, and waits in any case.
+    async fn change(&mut self, process: &Process) {
+        if process.time() < self.faults_end
+            && self.spec.changes > 0
+            && self.rng.below(self.spec.changes) < RETRY_INTERVAL
+            && let Some(change) = self.draw_change()
+        {
+            self.is_restored = false;
+            send_to_any_broker(process, self.brokers, &[change], &mut self.rng);
+            process.shared(|shared| shared.count_work("account_changed", 1));
+            process.wait(self.rng.between(SECOND / 20, 3 * SECOND / 2)).await;
+        } else {
+            process.wait(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Attempts the last restoration, and waits for the rest of the interval in which it ends.
+    async fn finish(&mut self, process: &Process) {
+        let began = process.time();
+        // A pending request could take effect after the restoration.
+        if process.connections().iter().all(|connection| connection.pending_requests() == 0) {
+            self.is_finished = self.restore(process).await;
+            process.set_unfinished(!self.is_finished);
+        }
+        process.wait(RETRY_INTERVAL - (process.time() - began) % RETRY_INTERVAL).await;
     }
 
     fn set_passwords(&self, users: impl IntoIterator<Item = &'static str>) -> RequestBody {
@@ -93,7 +129,8 @@ impl AccountAdmin {
         .into()
     }
 
-    fn restore(&self, now: u64) -> Vec<RequestBody> {
+    /// Sends the requests that undo all changes, and returns whether all of them have succeeded.
+    async fn restore(&mut self, process: &Process) -> bool {
         let acls = self.grants.iter().map(|Grant { user, operation, pattern: (resource, pattern, name) }| {
             changes::acl(user, AclPermission::Allow, *operation, (*resource, *pattern, name))
         });
@@ -102,10 +139,11 @@ impl AccountAdmin {
         if self.spec.scram {
             requests.push(self.set_passwords(BTreeSet::from_iter(self.grants.iter().map(|grant| grant.user))));
         }
-        if now >= self.faults_end {
+        if process.time() >= self.faults_end {
             requests.extend(self.quotas.iter().map(|(user, key)| changes::set_quota(user, key, 0)));
         }
-        requests
+        let responses = join_all(send_to_any_broker(process, self.brokers, &requests, &mut self.rng)).await;
+        responses.iter().all(|response| response.as_ref().is_some_and(has_succeeded))
     }
 
     fn draw_change(&mut self) -> Option<RequestBody> {
@@ -129,82 +167,5 @@ impl AccountAdmin {
                 self.set_passwords([user])
             }
         })
-    }
-
-    fn send(&mut self, requests: &[RequestBody], tag: u64, cx: &mut WorkloadContext<'_>) {
-        let conn = self.connections.get_or_open(self.rng.between(1, self.brokers) as i32, &mut cx.net_effects);
-        for request in requests {
-            self.connections.send(conn, *request.api_key().served().end(), request, tag, &mut cx.net_effects);
-        }
-    }
-}
-
-impl Program for AccountAdmin {
-    fn label(&self) -> String {
-        "account admin".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.idle() {
-            return self.connections.close_all(&mut cx.net_effects);
-        }
-        cx.wake = Some(cx.now + RETRY_INTERVAL);
-        cx.shared.passwords = self.passwords.clone();
-        if self.is_draining && self.connections.has_pending() {
-            return;
-        }
-        if !self.is_restored || self.is_draining {
-            let requests = self.restore(cx.now);
-            self.restoration = (self.restoration.0 + 1, requests.len());
-            (self.is_restored, self.is_final) = (false, self.is_draining);
-            self.send(&requests, self.restoration.0, cx);
-        } else if cx.now < self.faults_end
-            && self.spec.changes > 0
-            && self.rng.below(self.spec.changes) < RETRY_INTERVAL
-            && let Some(change) = self.draw_change()
-        {
-            self.is_restored = false;
-            self.send(&[change], 0, cx);
-            cx.shared.count_work("account_changed", 1);
-            cx.wake = Some(cx.now + self.rng.between(SECOND / 20, 3 * SECOND / 2));
-        }
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for (tag, response) in self.connections.handle(input, &mut cx.net_effects) {
-            if tag == self.restoration.0 && has_succeeded(&response) {
-                self.restoration.1 -= 1;
-                self.is_restored = self.restoration.1 == 0;
-            }
-        }
-    }
-
-    fn completed(&mut self, _: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program makes no calls")
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.connections.reset();
-        self.config()
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.grants.is_empty() || (self.is_final && self.is_restored)
-    }
-
-    fn waiting_for(&self) -> String {
-        "the users and their rights to be restored".to_owned()
     }
 }

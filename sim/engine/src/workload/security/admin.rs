@@ -1,47 +1,73 @@
 //! Creates the tenants' topics, changes users, ACLs and quotas, and restores the tenants' rights after the faults.
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_client::Config;
 use tidelog_protocol::kafka::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
-use super::changes;
-use crate::scenario::SECOND;
+use super::{changes, send_to_any_broker};
 use crate::scenario::security::TENANT_TOPICS;
-use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::RawConnections;
+use crate::scenario::{SECOND, Scenario};
+use crate::workload::process::{InFlight, Process, Workload};
 use crate::workload::resources;
 
-#[derive(Debug)]
-pub(super) struct Admin {
+pub(super) fn workload(scenario: &Scenario, (config, rng): (Config, Rng)) -> Box<Workload> {
+    let admin = Admin {
+        brokers: scenario.brokers,
+        rng,
+        has_bursts: scenario.variations.quota_bursts,
+        has_sql: scenario.variations.sql.is_some(),
+        has_topics: false,
+    };
+    Workload::new("security admin", config, admin, Admin::run).connecting_as("security-admin", 9092)
+}
+
+struct Admin {
     brokers: u32,
-    config: Config,
     rng: Rng,
-    /// A request is tagged with whether it was sent after the faults.
-    connections: RawConnections<bool>,
     /// Whether the guest sends bursts and may have a quota. It starts with one, whose removal must end its mutes.
     has_bursts: bool,
     /// Whether the run has SQL servers, whose guest must never be allowed to read their topics.
     has_sql: bool,
     has_topics: bool,
-    is_draining: bool,
-    is_done: bool,
 }
 
 impl Admin {
-    pub(super) fn new(brokers: u32, has_bursts: bool, has_sql: bool, (config, rng): (Config, Rng)) -> Self {
-        let connections = RawConnections::named("security-admin");
-        Self {
-            brokers,
-            config,
-            rng,
-            connections,
-            has_bursts,
-            has_sql,
-            has_topics: false,
-            is_draining: false,
-            is_done: false,
+    async fn run(&mut self, process: Process) {
+        process.waits_for("the tenants to write and read their topics");
+        let mut responses = InFlight::new();
+        // A change that timed out can still take effect, so the rights are restored until the tenants have finished.
+        while self.has_bursts || process.shared(|shared| shared.finished_tenants.len() < TENANT_TOPICS.len()) {
+            let requests = self.draw_requests(&process);
+            for response in send_to_any_broker(&process, self.brokers, &requests, &mut self.rng) {
+                responses.push(process.is_draining(), response);
+            }
+            let mut pause = process.wait(self.rng.between(SECOND / 10, SECOND));
+            while let Some((is_after_faults, response)) = responses.next_before(&mut pause).await {
+                if let Some(response) = response {
+                    self.on_response(&process, response, is_after_faults);
+                }
+            }
         }
+        process.close_connections();
+    }
+
+    fn draw_requests(&mut self, process: &Process) -> Vec<RequestBody> {
+        if self.has_topics && !process.is_draining() {
+            let rights = process.shared(|shared| changes::redraw_rights(&shared.resources, &mut self.rng));
+            let mut requests = vec![changes::draw(&mut self.rng, self.has_sql), resources::listing(&mut self.rng)];
+            requests.extend(rights);
+            return requests;
+        }
+        let mut requests = Vec::new();
+        if self.has_bursts {
+            requests.push(changes::guest_quota(if process.is_draining() { 0 } else { 600 }));
+        }
+        requests.extend(changes::restore());
+        if !self.has_topics {
+            requests.push(self.create_topics());
+        }
+        requests
     }
 
     fn create_topics(&self) -> RequestBody {
@@ -58,85 +84,16 @@ impl Admin {
         });
         CreateTopicsRequest { topics: topics.into(), timeout_ms: 2_000, validate_only: false }.into()
     }
-}
 
-impl Program for Admin {
-    fn label(&self) -> String {
-        "security admin".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        self.is_done = cx.shared.finished_tenants.len() == TENANT_TOPICS.len() && !self.has_bursts;
-        if self.is_done {
-            return self.connections.close_all(&mut cx.net_effects);
+    /// `is_after_faults` refers to the time at which the request was sent.
+    fn on_response(&mut self, process: &Process, response: ResponseBody, is_after_faults: bool) {
+        if is_after_faults && let ResponseBody::AlterClientQuotas(response) = &response {
+            self.has_bursts &= response.entries.iter().any(|entry| entry.error_code != 0);
         }
-        // A change that timed out can still take effect, so the rights are restored until the tenants have finished.
-        let mut requests = match self.is_draining || !self.has_topics {
-            true => changes::restore().to_vec(),
-            false => {
-                let rights = changes::redraw_rights(&cx.shared.resources, &mut self.rng);
-                [changes::draw(&mut self.rng, self.has_sql), resources::listing(&mut self.rng)]
-                    .into_iter()
-                    .chain(rights)
-                    .collect()
-            }
-        };
-        if self.has_bursts && (self.is_draining || !self.has_topics) {
-            requests.insert(0, changes::guest_quota(if self.is_draining { 0 } else { 600 }));
+        if let ResponseBody::CreateTopics(response) = &response {
+            let exists = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
+            self.has_topics |= response.topics.iter().all(|topic| exists.contains(&topic.error_code));
         }
-        requests.extend((!self.has_topics).then(|| self.create_topics()));
-        let conn = self.connections.get_or_open(self.rng.between(1, self.brokers.into()) as i32, &mut cx.net_effects);
-        for request in requests {
-            self.connections.send(
-                conn,
-                *request.api_key().served().end(),
-                &request,
-                self.is_draining,
-                &mut cx.net_effects,
-            );
-        }
-        cx.wake = Some(cx.now + self.rng.between(SECOND / 10, SECOND));
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for (is_late, response) in self.connections.handle(input, &mut cx.net_effects) {
-            if is_late && let ResponseBody::AlterClientQuotas(response) = &response {
-                self.has_bursts &= response.entries.iter().any(|entry| entry.error_code != 0);
-            }
-            if let ResponseBody::CreateTopics(response) = &response {
-                let exists = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
-                self.has_topics |= response.topics.iter().all(|topic| exists.contains(&topic.error_code));
-            }
-            cx.shared.resources.learn(response);
-        }
-    }
-
-    fn completed(&mut self, _: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program makes no calls")
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.connections.reset();
-        self.config()
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.is_done
-    }
-
-    fn waiting_for(&self) -> String {
-        "the tenants to write and read their topics".to_owned()
+        process.shared(|shared| shared.resources.learn(response));
     }
 }

@@ -3,7 +3,9 @@
 //! A guest logs in with PLAIN or a token, and sometimes lets its login expire. The intruder sends wrong credentials, or
 //! the right ones out of order.
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use std::collections::BTreeMap;
+
+use tidelog_client::Config;
 use tidelog_protocol::kafka::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use tidelog_protocol::kafka::{ApiKey, RequestBody, SUPPORTED};
 use tidelog_protocol::rng::Rng;
@@ -14,8 +16,7 @@ use super::one;
 use super::requests::{self, Targets};
 use crate::scenario::security::{FORBIDDEN_TOPIC, INTRUDER_CLIENT_ID, SASL_PORT, SECRET_MARKER, TENANT_TOPICS, USERS};
 use crate::scenario::{SECOND, Scenario};
-use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::RawConnections;
+use crate::workload::process::{Process, Workload};
 use crate::workload::resources::Resources;
 
 const USER: &str = USERS[2].0;
@@ -47,17 +48,29 @@ impl Role {
     }
 }
 
-#[derive(Debug)]
-pub(super) struct Guest {
+pub(super) fn workload(scenario: &Scenario, role: Role, (config, rng): (Config, Rng)) -> Box<Workload> {
+    let pause_max = match role {
+        Role::Guest => SECOND / 5,
+        Role::Outsider | Role::Deputy => scenario.paced(SECOND / 5),
+        Role::Intruder => 2 * SECOND,
+    };
+    let has_bursts = role == Role::Guest && scenario.variations.quota_bursts;
+    let guest =
+        Guest { brokers: scenario.brokers, role, pause_max, has_bursts, rng, opened: 0, uses_plain: BTreeMap::new() };
+    Workload::new(role.name(), config, guest, Guest::run).connecting_as(role.name(), SASL_PORT).until_drained()
+}
+
+struct Guest {
     brokers: u32,
     role: Role,
     /// The longest pause between two requests, in microseconds.
     pause_max: u64,
     has_bursts: bool,
-    config: Config,
     rng: Rng,
-    connections: RawConnections<()>,
-    is_draining: bool,
+    /// The number of connections so far.
+    opened: u64,
+    /// Whether the connection to each broker logs in with PLAIN. Every second one does.
+    uses_plain: BTreeMap<i32, bool>,
 }
 
 fn handshake(mechanism: &str) -> RequestBody {
@@ -77,21 +90,44 @@ fn bearer(token: &str) -> Vec<RequestBody> {
 }
 
 impl Guest {
-    pub(super) fn new(scenario: &Scenario, role: Role, (config, rng): (Config, Rng)) -> Self {
-        let pause_max = match role {
-            Role::Guest => SECOND / 5,
-            Role::Outsider | Role::Deputy => scenario.paced(SECOND / 5),
-            Role::Intruder => 2 * SECOND,
+    /// The connections stay open at the end, so that a mute that never ends is noticed.
+    async fn run(&mut self, process: Process) {
+        process.waits_for("a response");
+        while !process.is_draining() {
+            let node = self.rng.between(1, self.brokers.into()) as i32;
+            let pause = self.rng.between(1, self.pause_max);
+            self.send(&process, node);
+            process.rest(pause).await;
+        }
+    }
+
+    /// Sends a random request unless the broker is behind. The oracles check the response.
+    fn send(&mut self, process: &Process, node: i32) {
+        let is_new = process.connections_to(node).is_empty();
+        if is_new {
+            self.opened += 1;
+            self.uses_plain.insert(node, self.opened.is_multiple_of(2));
+        }
+        let connection = process.connection_to(node);
+        if connection.pending_requests() > usize::from(self.role != Role::Intruder) {
+            if self.has_bursts && self.rng.per_mille(200) {
+                connection.close();
+            }
+            return;
+        }
+        let api = match self.role == Role::Guest && self.rng.per_mille(500) {
+            true => one(&mut self.rng, &[ApiKey::Produce, ApiKey::Fetch]),
+            false => one(&mut self.rng, SUPPORTED).0,
         };
-        Self {
-            brokers: scenario.brokers,
-            role,
-            pause_max,
-            has_bursts: role == Role::Guest && scenario.variations.quota_bursts,
-            config,
-            rng,
-            connections: RawConnections::named(role.name()).on_port(SASL_PORT),
-            is_draining: false,
+        let targets = process.shared(|shared| self.targets(&shared.resources));
+        let request = requests::draw(api, &targets, &mut self.rng);
+        if is_new || request.is_none() {
+            for request in self.login(node) {
+                connection.request(1, &request);
+            }
+        }
+        if let Some((version, request)) = request {
+            connection.request(version, &request);
         }
     }
 
@@ -127,10 +163,10 @@ impl Guest {
         }
     }
 
-    fn login(&mut self, conn: u64) -> Vec<RequestBody> {
+    fn login(&mut self, node: i32) -> Vec<RequestBody> {
         let scram = || vec![handshake("SCRAM-SHA-256"), message(format!("n,,n={USER},r=nonce"))];
         match (self.role == Role::Intruder, self.rng.below(8)) {
-            (false, _) if self.role == Role::Guest && conn.is_multiple_of(2) => vec![handshake("PLAIN"), plain(USER)],
+            (false, _) if self.role == Role::Guest && self.uses_plain[&node] => vec![handshake("PLAIN"), plain(USER)],
             (false, _) => bearer(&format!("{SECRET_MARKER}{}", self.role.name())),
             (true, 0) => Vec::new(),
             (true, 1) => vec![handshake("PLAIN")],
@@ -141,74 +177,5 @@ impl Guest {
             (true, 6) => scram(),
             (true, _) => [scram(), vec![message("c=biws,r=nonce,p=AAAA".to_owned())]].concat(),
         }
-    }
-}
-
-impl Program for Guest {
-    fn label(&self) -> String {
-        self.role.name().to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_draining {
-            // The connections stay open, so that a mute that never ends is noticed.
-            return;
-        }
-        let open = self.connections.all();
-        let conn = self.connections.get_or_open(self.rng.between(1, self.brokers.into()) as i32, &mut cx.net_effects);
-        cx.wake = Some(cx.now + self.rng.between(1, self.pause_max));
-        if self.connections.pending_on(conn) > usize::from(self.role != Role::Intruder) {
-            if self.has_bursts && self.rng.per_mille(200) {
-                self.connections.close(conn, &mut cx.net_effects);
-            }
-            return;
-        }
-        let api = match self.role == Role::Guest && self.rng.per_mille(500) {
-            true => one(&mut self.rng, &[ApiKey::Produce, ApiKey::Fetch]),
-            false => one(&mut self.rng, SUPPORTED).0,
-        };
-        let targets = self.targets(&cx.shared.resources);
-        let request = requests::draw(api, &targets, &mut self.rng);
-        if !open.contains(&conn) || request.is_none() {
-            self.login(conn)
-                .iter()
-                .for_each(|request| self.connections.send(conn, 1, request, (), &mut cx.net_effects));
-        }
-        if let Some((version, request)) = request {
-            self.connections.send(conn, version, &request, (), &mut cx.net_effects);
-        }
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        self.connections.handle(input, &mut cx.net_effects);
-    }
-
-    fn completed(&mut self, _: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program makes no calls")
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.connections.reset();
-        self.config()
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        !self.connections.has_pending()
-    }
-
-    fn waiting_for(&self) -> String {
-        "a response".to_owned()
     }
 }
