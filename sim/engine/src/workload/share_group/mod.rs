@@ -28,10 +28,9 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
     };
     let plain = scenario.topics.iter().map(|topic| topic.name.clone());
     let topics: Vec<String> = plain.chain(workload_topics(scenario)).collect();
-    let mut programs: Vec<Box<dyn Program>> =
-        vec![Box::new(admin::Admin::new(scenario, spec, client("queue-admin", 0)))];
+    let mut programs: Vec<Box<dyn Program>> = vec![admin::workload(scenario, spec, client("queue-admin", 0))];
     for nth in 1..=spec.members {
-        programs.push(Box::new(member::Member::new(spec, topics.clone(), client(CLIENT_ID, nth))));
+        programs.push(member::workload(spec, topics.clone(), client(CLIENT_ID, nth)));
     }
     programs
 }
