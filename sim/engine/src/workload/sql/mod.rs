@@ -30,7 +30,7 @@ pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     let setup = Arc::new(setup::Setup::new(scenario, spec, Config { mutants, ..config(CLIENT_ID, 1) }, stream(2)));
     vec![
         Box::new(callers::Callers::new(Arc::clone(&setup), stream(3), stream(4))),
-        Box::new(writer::Writer::new(Arc::clone(&setup), config("sql-writer", 5), stream(6))),
-        Box::new(verifier::Verifier::new(setup, config("sql-verifier", 7))),
+        writer::workload(Arc::clone(&setup), config("sql-writer", 5), stream(6)),
+        verifier::workload(setup, config("sql-verifier", 7)),
     ]
 }

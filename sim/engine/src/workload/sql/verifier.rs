@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value as Json;
-use tidelog_client::{CallId, Config, Consumed, Failure, Outcome};
+use tidelog_client::{Config, Consumed};
 use tidelog_properties::sql::{Arrival, Case, Record, Topic};
 use tidelog_properties::transactions::Partition;
 use tidelog_properties::{DetailedViolation, Details, Subject};
@@ -17,7 +17,8 @@ use super::setup::{Setup, is_table};
 use crate::disturbances::Rule;
 use crate::scenario::SECOND;
 use crate::workload::log_reader::{Log, LogReader};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{Process, Workload};
+use crate::workload::program::WorkloadContext;
 use crate::workload::shared_state::SharedSql;
 
 /// How long the results may stay wrong without growing, in microseconds. It covers a restart and the time to become idle.
@@ -37,16 +38,14 @@ const RANGES: [(&str, &str, &str); 5] = [
 
 type Logs = BTreeMap<Partition, Log>;
 
-#[derive(Debug)]
-pub(super) struct Verifier {
+pub(super) fn workload(setup: Arc<Setup>, config: Config) -> Box<Workload> {
+    Workload::new("SQL verifier", LogReader::configure(config), Verifier { setup, progress: None }, Verifier::run)
+}
+
+struct Verifier {
     setup: Arc<Setup>,
-    config: Config,
-    pending: PendingCalls<()>,
-    read: Option<LogReader>,
     /// The number of records in all topics, and since when they have had it.
     progress: Option<(usize, u64)>,
-    last_problem: String,
-    is_finished: bool,
 }
 
 fn records_of<'a>(logs: &'a Logs, topic: &'a str) -> impl Iterator<Item = &'a Consumed> {
@@ -187,15 +186,29 @@ fn is_row(value: &Json) -> bool {
 }
 
 impl Verifier {
-    pub(super) fn new(setup: Arc<Setup>, config: Config) -> Self {
-        Self {
-            setup,
-            config: LogReader::configure(config),
-            pending: PendingCalls::default(),
-            read: None,
-            progress: None,
-            last_problem: "the input or the queries are not complete".to_owned(),
-            is_finished: false,
+    async fn run(&mut self, process: Process) {
+        process.waits_for("the results of the SQL queries (the input or the queries are not complete)");
+        let is_finished = || process.shared(|shared| shared.servers.sql.is_finished);
+        'rounds: while !is_finished() {
+            if !process.shared(|shared| shared.servers.sql.is_written && shared.servers.sql.has_queries) {
+                process.wait(PAUSE / 2).await;
+                continue;
+            }
+            let mut reader = LogReader::new(process.shared(|shared| self.topics(&shared.servers.sql)));
+            while let Some(operation) = reader.next() {
+                let Ok(outcome) = process.call(operation).await else {
+                    process.wait(PAUSE).await;
+                    continue 'rounds;
+                };
+                reader.completed(outcome);
+                process.wait(1).await;
+                if is_finished() {
+                    return;
+                }
+            }
+            let Some((problem, pause)) = process.with(|cx| self.finish_round(&reader.logs, cx)) else { return };
+            process.waits_for(format!("the results of the SQL queries ({})", problem.trim_end_matches('.')));
+            process.wait(pause).await;
         }
     }
 
@@ -205,7 +218,8 @@ impl Verifier {
         inputs.chain(shared.error_topics.iter().flat_map(|(output, errors)| [output.clone(), errors.clone()])).collect()
     }
 
-    fn finish_round(&mut self, logs: &Logs, cx: &mut WorkloadContext<'_>) {
+    /// Reports the violations of final results. For others, it returns the problem and the pause until the next round.
+    fn finish_round(&mut self, logs: &Logs, cx: &mut WorkloadContext<'_>) -> Option<(String, u64)> {
         let count = logs.values().map(|log| log.records.len()).sum();
         self.progress.take_if(|(before, _)| *before != count);
         let (_, since) = *self.progress.get_or_insert((count, cx.now));
@@ -215,9 +229,8 @@ impl Verifier {
         // A table may still change while the results only happen to be right, so they must also stay the same.
         let is_final = if violations.is_empty() { cx.now >= since + PAUSE } else { is_overdue };
         if !is_final {
-            self.last_problem = violations.first().map_or("they may still change", |it| &it.sentence).to_owned();
-            cx.wake = Some(cx.now + ((cx.now - since) / 3).clamp(PAUSE, PROGRESS_TIMEOUT / 3));
-            return;
+            let problem = violations.first().map_or("they may still change", |it| &it.sentence).to_owned();
+            return Some((problem, ((cx.now - since) / 3).clamp(PAUSE, PROGRESS_TIMEOUT / 3)));
         }
         violations.extend(shared.pulls.iter().find_map(|(topic, lines)| check_pull(topic, lines, logs)));
         let pulls = shared.tables.insert(BTreeMap::new());
@@ -246,61 +259,6 @@ impl Verifier {
             violation.details.facts.push(cx.recorder.stamp().fact(&violation.sentence));
             cx.recorder.report(violation);
         }
-        self.is_finished = true;
-    }
-}
-
-impl Program for Verifier {
-    fn label(&self) -> String {
-        "SQL verifier".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.pending = PendingCalls::default();
-        self.read = None;
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        let shared = &cx.shared.servers.sql;
-        self.is_finished |= shared.is_finished;
-        if self.is_finished {
-            return;
-        }
-        if !shared.is_written || !shared.has_queries {
-            cx.wake = Some(cx.now + PAUSE / 2);
-            return;
-        }
-        let read = self.read.take().unwrap_or_else(|| LogReader::new(self.topics(shared)));
-        match read.next() {
-            Some(operation) => {
-                self.pending.begin((), operation, cx);
-                self.read = Some(read);
-            }
-            None => self.finish_round(&read.logs, cx),
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        match (&mut self.read, result) {
-            (Some(read), Ok(outcome)) => read.completed(outcome),
-            _ => self.read = None,
-        }
-        cx.wake = Some(cx.now + if self.read.is_some() { 1 } else { PAUSE });
-    }
-
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        self.is_finished
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("the results of the SQL queries ({})", self.last_problem.trim_end_matches('.'))
+        None
     }
 }
