@@ -36,7 +36,6 @@ use crate::workload::program::{Program, WorkloadContext, client_config, conn_of}
 use crate::workload::topic_names::ROWS_TOPIC;
 use connections::WORKERS_MAX;
 use faults::Faults;
-use observer::Observer;
 use phases::Phases;
 use process::Report;
 use rest::RestClient;
@@ -79,7 +78,7 @@ pub(in crate::workload) fn programs(
         statuses: StatusCheck::new(&setup),
         status_responses: Vec::new(),
     };
-    [Box::new(cluster), Box::new(Observer::new(config, spec.exactly_once.is_some()))]
+    [Box::new(cluster), observer::workload(config, spec.exactly_once.is_some())]
 }
 
 fn worker_name(index: usize) -> String {

@@ -6,9 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
-use tidelog_client::{
-    Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Progress,
-};
+use tidelog_client::{Assignment, Config, Consumed, IsolationLevel, OffsetSpec, Operation, Outcome, Progress};
 use tidelog_properties::connect::{ConfigRequest, ConfigResponse, TargetState};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::time::Duration;
@@ -18,13 +16,29 @@ use super::rest::target_state;
 use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
 use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, TOPIC_PARTITIONS};
 use crate::scenario::SECOND;
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{CallResult, Process, Workload};
+use crate::workload::program::WorkloadContext;
 use crate::workload::row_trail::unframed;
 
 /// The time between two calls while the workers run, and after a failure, in microseconds.
 const PAUSE: u64 = SECOND;
 
-#[derive(Debug)]
+/// Creates the observer. The simulator waits for it in a check of its own.
+pub(super) fn workload(mut config: Config, is_exactly_once: bool) -> Box<Workload> {
+    config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(64 * 1024);
+    config.fetch_max_wait = Duration::from_millis(500);
+    let mut observer = Observer {
+        is_exactly_once,
+        cursors: Vec::new(),
+        is_assigned: false,
+        is_final: false,
+        configs: BTreeMap::new(),
+    };
+    observer.follow(OFFSETS_TOPIC, TOPIC_PARTITIONS);
+    let run = async |observer: &mut Observer, process: Process| _ = observer.run(&process).await;
+    Workload::new("Connect observer", config, observer, run).in_background()
+}
+
 struct Cursor {
     topic: &'static str,
     partition: i32,
@@ -33,27 +47,48 @@ struct Cursor {
     end: Option<Offset>,
 }
 
-#[derive(Debug)]
-pub(super) struct Observer {
-    config: Config,
+struct Observer {
     is_exactly_once: bool,
-    pending: PendingCalls<()>,
     cursors: Vec<Cursor>,
     is_assigned: bool,
+    /// Whether the workers have stopped, and the cursors cover all topics.
     is_final: bool,
     /// The last value of each key of the config topic.
     configs: BTreeMap<String, Json>,
 }
 
+/// Returns `None` if the workers' client has ended the workload, which it does at a violation.
+fn unless_finished(process: &Process) -> Option<()> {
+    process.shared(|shared| !shared.workers.finished).then_some(())
+}
+
 impl Observer {
-    pub(super) fn new(mut config: Config, is_exactly_once: bool) -> Self {
-        config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(64 * 1024);
-        config.fetch_max_wait = Duration::from_millis(500);
-        let (pending, cursors, configs) = Default::default();
-        let mut observer =
-            Self { config, is_exactly_once, pending, cursors, is_assigned: false, is_final: false, configs };
-        observer.follow(OFFSETS_TOPIC, TOPIC_PARTITIONS);
-        observer
+    async fn run(&mut self, process: &Process) -> Option<()> {
+        unless_finished(process)?;
+        self.is_assigned = false;
+        while !process.shared(|shared| shared.workers.have_stopped) {
+            self.read(process).await?;
+        }
+        if !self.is_final {
+            self.is_final = true;
+            self.follow(CONFIG_TOPIC, 1);
+            self.follow(ROWS_TOPIC, if self.is_exactly_once { TOPIC_PARTITIONS } else { 0 });
+        }
+        while let Some(cursor) = self.cursors.iter().find(|cursor| cursor.end.is_none()) {
+            let list = Operation::ListOffsetsWithIsolation {
+                topic: cursor.topic.to_owned(),
+                partition: cursor.partition,
+                at: OffsetSpec::Latest,
+                level: IsolationLevel::ReadUncommitted,
+            };
+            self.call(process, vec![list]).await?;
+        }
+        while !self.is_assigned || self.cursors.iter().any(|cursor| Some(cursor.next) < cursor.end) {
+            self.read(process).await?;
+        }
+        process.with(|cx| self.report_configs(cx));
+        process.shared(|shared| shared.workers.finished = true);
+        Some(())
     }
 
     fn follow(&mut self, topic: &'static str, partitions: i32) {
@@ -61,28 +96,46 @@ impl Observer {
         self.is_assigned = false;
     }
 
-    /// Returns the next calls. There are none once the final read is complete.
-    fn next_calls(&self) -> Vec<Operation> {
-        if let Some(cursor) = self.cursors.iter().find(|cursor| self.is_final && cursor.end.is_none()) {
-            let (topic, partition, level) =
-                (cursor.topic.to_owned(), cursor.partition, IsolationLevel::ReadUncommitted);
-            return vec![Operation::ListOffsetsWithIsolation { topic, partition, at: OffsetSpec::Latest, level }];
+    /// Polls once, or first assigns the partitions at their cursors.
+    async fn read(&mut self, process: &Process) -> Option<()> {
+        if self.is_assigned {
+            let poll = Operation::Poll { max_records: 5_000, max_wait: Duration::from_millis(500) };
+            return self.call(process, vec![poll]).await;
         }
-        if !self.is_assigned {
-            let assignment = |it: &Cursor| Assignment {
-                topic: it.topic.to_owned(),
-                partition: it.partition,
-                from: OffsetSpec::Offset(it.next),
-            };
-            let partitions = self.cursors.iter().map(assignment).collect();
-            let level = IsolationLevel::ReadCommitted;
-            return vec![Operation::SetIsolationLevel { level }, Operation::Assign { partitions }];
+        let assignment = |it: &Cursor| Assignment {
+            topic: it.topic.to_owned(),
+            partition: it.partition,
+            from: OffsetSpec::Offset(it.next),
+        };
+        let partitions = self.cursors.iter().map(assignment).collect();
+        let level = IsolationLevel::ReadCommitted;
+        self.call(process, vec![Operation::SetIsolationLevel { level }, Operation::Assign { partitions }]).await
+    }
+
+    /// Makes the calls, applies their results and pauses.
+    async fn call(&mut self, process: &Process, operations: Vec<Operation>) -> Option<()> {
+        let mut handle = |_, result: CallResult| {
+            let pause = if self.is_final && result.is_ok() { 1 } else { PAUSE };
+            process.with(|cx| self.on_result(result, cx));
+            pause
+        };
+        process.call_together(operations, &mut handle).await;
+        unless_finished(process)
+    }
+
+    fn on_result(&mut self, result: CallResult, cx: &mut WorkloadContext<'_>) {
+        match result {
+            Ok(Outcome::Offset { offset, .. }) => {
+                self.cursors.iter_mut().find(|cursor| cursor.end.is_none()).expect("an end was requested").end = offset;
+            }
+            Ok(Outcome::Assigned { .. }) => self.is_assigned = true,
+            Ok(Outcome::Polled { records, progress }) => {
+                records.iter().for_each(|record| self.on_record(record, cx));
+                progress.iter().for_each(|progress| self.advance(progress));
+            }
+            Ok(_) => {}
+            Err(_) => self.is_assigned = false,
         }
-        let is_behind = self.cursors.iter().any(|cursor| cursor.end.is_none_or(|end| cursor.next < end));
-        is_behind
-            .then_some(Operation::Poll { max_records: 5_000, max_wait: Duration::from_millis(500) })
-            .into_iter()
-            .collect()
     }
 
     fn on_record(&mut self, record: &Consumed, cx: &mut WorkloadContext<'_>) {
@@ -133,63 +186,5 @@ impl Observer {
                 history.answered(id, response.unwrap_or(ConfigResponse::NotFound), cx.now);
             }
         }
-    }
-}
-
-impl Program for Observer {
-    fn label(&self) -> String {
-        "Connect observer".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.pending, self.is_assigned) = Default::default();
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if cx.shared.workers.finished || !self.pending.is_idle() {
-            return;
-        }
-        if cx.shared.workers.have_stopped && !std::mem::replace(&mut self.is_final, true) {
-            self.follow(CONFIG_TOPIC, 1);
-            self.follow(ROWS_TOPIC, if self.is_exactly_once { TOPIC_PARTITIONS } else { 0 });
-        }
-        self.next_calls().into_iter().for_each(|operation| self.pending.begin((), operation, cx));
-        if self.pending.is_idle() {
-            self.report_configs(cx);
-            cx.shared.workers.finished = true;
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        cx.wake = Some(cx.now + if self.is_final && result.is_ok() { 1 } else { PAUSE });
-        match result {
-            Ok(Outcome::Offset { offset, .. }) => {
-                self.cursors.iter_mut().find(|cursor| cursor.end.is_none()).expect("an end was requested").end = offset;
-            }
-            Ok(Outcome::Assigned { .. }) => self.is_assigned = true,
-            Ok(Outcome::Polled { records, progress }) => {
-                records.iter().for_each(|record| self.on_record(record, cx));
-                progress.iter().for_each(|progress| self.advance(progress));
-            }
-            Ok(_) => {}
-            Err(_) => self.is_assigned = false,
-        }
-    }
-
-    fn drain(&mut self) {}
-
-    /// The simulator waits for the workload in a check of its own.
-    fn idle(&self) -> bool {
-        true
-    }
-
-    fn waiting_for(&self) -> String {
-        "the topics of the Connect workers".to_owned()
     }
 }

@@ -53,7 +53,7 @@ pub(in crate::workload) fn programs(scenario: &Scenario, mutants: Mutants) -> Ve
     };
     vec![
         Box::new(host::Host::new(settings::Setup::new(scenario, spec, mutants), client(CLIENT_ID, 1))),
-        Box::new(writer::Writer::new(scenario, spec, client("mirror-writer", 2))),
-        Box::new(verifier::Verifier::new(scenario, spec, client("mirror-verifier", 3))),
+        writer::workload(scenario, spec, client("mirror-writer", 2)),
+        verifier::workload(scenario, spec, client("mirror-verifier", 3)),
     ]
 }

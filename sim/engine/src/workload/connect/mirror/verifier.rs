@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Buf;
-use tidelog_client::{CallId, Config, Consumed, Failure, Operation, Outcome};
+use tidelog_client::{Config, Consumed, Operation, Outcome};
 use tidelog_properties::transactions::Partition;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 use tidelog_protocol::id::Offset;
@@ -18,7 +18,8 @@ use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::security::MIRROR_USER;
 use crate::scenario::{MirrorSpec, SECOND, Scenario};
 use crate::workload::log_reader::{Log, LogReader};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{Process, Workload};
+use crate::workload::program::WorkloadContext;
 use crate::workload::topic_names::{MIRRORED_TOPIC, is_compacted};
 
 /// How long the copies may stay incomplete without growing, in microseconds.
@@ -29,11 +30,18 @@ const PAUSE: u64 = SECOND / 2;
 /// For each partition of a copy: source offsets, each with its translation.
 type Translations = BTreeMap<Partition, BTreeSet<(i64, i64)>>;
 
-#[derive(Debug)]
-enum Stage {
-    Commit,
-    FetchOffsets,
-    Read(LogReader),
+pub(super) fn workload(scenario: &Scenario, spec: MirrorSpec, (config, rng): (Config, Rng)) -> Box<Workload> {
+    let verifier = Verifier {
+        sources: source_topics(scenario),
+        recreated: scenario.topics.iter().filter(|it| it.deletions > 0).map(|it| it.name.clone()).collect(),
+        delivery: if spec.exactly_once { Delivery::ExactlyOnce } else { Delivery::InOrder },
+        rng,
+        committed: BTreeMap::new(),
+        synced: Translations::new(),
+        progress: None,
+    };
+    Workload::new("mirror verifier", LogReader::configure(config), verifier, Verifier::run)
+        .awaiting_user(Some(MIRROR_USER))
 }
 
 /// A violation of a rule in one partition.
@@ -44,25 +52,17 @@ struct Problem {
     expected: String,
 }
 
-#[derive(Debug)]
-pub(super) struct Verifier {
+struct Verifier {
     sources: Vec<String>,
     recreated: BTreeSet<String>,
     delivery: Delivery,
-    config: Config,
     rng: Rng,
-    pending: PendingCalls<()>,
-    stage: Stage,
     /// The highest offset that was ever sent in a commit, by partition.
     committed: BTreeMap<i32, i64>,
     /// The translated offsets that were committed for the group, each with an offset that is not below its origin.
     synced: Translations,
-    /// Whether the current round began after the last write.
-    is_final: bool,
     /// The number of records in the copies, and since when they have had it.
     progress: Option<(usize, u64)>,
-    last_problem: String,
-    is_finished: bool,
 }
 
 /// Decodes a checkpoint into the partition of the copy, the source offset and its translation.
@@ -76,31 +76,70 @@ fn checkpoint(record: &Consumed) -> Option<(Partition, (i64, i64))> {
     Some((partition, (value.try_get_i64().ok()?, value.try_get_i64().ok()?)))
 }
 
+/// Whether the mirror's workload is over. If a broker was lost before it registered, the topics may be impossible to
+/// create, which ends it too.
+fn is_finished(process: &Process) -> bool {
+    process.shared(|shared| {
+        shared.mirror.is_finished |= shared.has_few_replicas();
+        shared.mirror.is_finished
+    })
+}
+
+/// Returns `None` if the workload is over. The run then no longer waits for the verifier.
+async fn pause_between_calls(process: &Process) -> Option<()> {
+    process.wait(1).await;
+    let continues = !is_finished(process);
+    process.set_unfinished(continues);
+    continues.then_some(())
+}
+
 impl Verifier {
-    pub(super) fn new(scenario: &Scenario, spec: MirrorSpec, (config, rng): (Config, Rng)) -> Self {
-        let delivery = if spec.exactly_once { Delivery::ExactlyOnce } else { Delivery::InOrder };
-        Self {
-            sources: source_topics(scenario),
-            recreated: scenario.topics.iter().filter(|it| it.deletions > 0).map(|it| it.name.clone()).collect(),
-            delivery,
-            config: LogReader::configure(config),
-            rng,
-            pending: PendingCalls::default(),
-            stage: Stage::Commit,
-            committed: BTreeMap::new(),
-            synced: Translations::new(),
-            is_final: false,
-            progress: None,
-            last_problem: "the last transaction is not committed".to_owned(),
-            is_finished: false,
+    async fn run(&mut self, process: Process) {
+        process.waits_for("the mirror to catch up (the last transaction is not committed)");
+        while !is_finished(&process) {
+            let Some(logs) = self.observe(&process).await else {
+                process.wait(PAUSE).await;
+                continue;
+            };
+            let Some((problem, pause)) = process.with(|cx| self.finish_round(&logs, cx)) else { return };
+            process.waits_for(format!("the mirror to catch up ({})", problem.trim_end_matches('.')));
+            process.wait(pause).await;
         }
     }
 
-    fn commit(&mut self, cx: &WorkloadContext<'_>) -> Operation {
-        self.is_final = cx.shared.mirror.is_written;
-        for (partition, end) in &cx.shared.mirror.ends {
+    /// Advances the group's offsets and notes their translations. After the last write, it also reads all topics.
+    async fn observe(&mut self, process: &Process) -> Option<BTreeMap<Partition, Log>> {
+        let (ends, is_final) = process.shared(|shared| (shared.mirror.ends.clone(), shared.mirror.is_written));
+        if ends.is_empty() {
+            return None;
+        }
+        process.call(self.commit(&ends, is_final)).await.ok()?;
+        pause_between_calls(process).await?;
+        let positions = match process.call(Operation::GroupPositions { group: GROUP.to_owned() }).await.ok()? {
+            Outcome::Positions { positions } => positions,
+            other => panic!("unexpected outcome for a fetch of offsets: {other:?}"),
+        };
+        for (topic, index, translated) in positions.into_iter().filter(|(topic, ..)| topic != MIRRORED_TOPIC) {
+            let origin = self.committed.get(&index).copied().unwrap_or(0);
+            self.synced.entry((topic, index)).or_default().insert((origin, translated.0));
+        }
+        if !is_final {
+            return None;
+        }
+        pause_between_calls(process).await?;
+        let topics = self.sources.iter().flat_map(|topic| [topic.clone(), copy_of(topic)]);
+        let mut reader = LogReader::new(topics.chain([CHECKPOINTS_TOPIC.to_owned()]).collect());
+        while let Some(operation) = reader.next() {
+            reader.completed(process.call(operation).await.ok()?);
+            pause_between_calls(process).await?;
+        }
+        Some(reader.logs)
+    }
+
+    fn commit(&mut self, ends: &BTreeMap<i32, i64>, is_final: bool) -> Operation {
+        for (partition, end) in ends {
             let offset = self.committed.entry(*partition).or_default();
-            let behind = if self.is_final { 0 } else { self.rng.below(12) as i64 };
+            let behind = if is_final { 0 } else { self.rng.below(12) as i64 };
             *offset = (end - behind).max(*offset);
         }
         let offsets = self.committed.iter().map(|(index, offset)| (MIRRORED_TOPIC.to_owned(), *index, Offset(*offset)));
@@ -167,7 +206,8 @@ impl Verifier {
         }))
     }
 
-    fn finish_round(&mut self, logs: &BTreeMap<Partition, Log>, cx: &mut WorkloadContext<'_>) {
+    /// Returns a problem that may still go away, and the pause until the next round. Otherwise it ends the workload.
+    fn finish_round(&mut self, logs: &BTreeMap<Partition, Log>, cx: &mut WorkloadContext<'_>) -> Option<(String, u64)> {
         let copies = logs.iter().filter(|((topic, _), _)| !self.sources.contains(topic) && topic != CHECKPOINTS_TOPIC);
         let copied = copies.map(|(_, log)| log.records.len()).sum();
         self.progress.take_if(|(before, _)| *before != copied);
@@ -180,9 +220,7 @@ impl Verifier {
         if let Some(Problem { rule, partition, message, expected }) = self.check(logs) {
             let is_overdue = cx.is_overdue(Rule::MirrorLost, Some(MIRROR_USER), since, PROGRESS_TIMEOUT);
             if !is_overdue && !["mirror-extra", "mirror-repeated"].contains(&rule) {
-                self.last_problem = message;
-                cx.wake = Some(cx.now + ((cx.now - since) / 2).clamp(PAUSE, PROGRESS_TIMEOUT / 2));
-                return;
+                return Some((message, ((cx.now - since) / 2).clamp(PAUSE, PROGRESS_TIMEOUT / 2)));
             }
             let details = Details::new(expected, &message)
                 .about([Subject::Partition(partition.0, partition.1), Subject::Connect])
@@ -190,76 +228,7 @@ impl Verifier {
             cx.recorder.report(DetailedViolation::new(rule, message, details));
         }
         cx.shared.count_work("record_mirrored", copied as u64);
-        (self.is_finished, cx.shared.mirror.is_finished) = (true, true);
-    }
-}
-
-impl Program for Verifier {
-    fn label(&self) -> String {
-        "mirror verifier".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.pending, self.stage) = (PendingCalls::default(), Stage::Commit);
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        // If a broker was lost before it registered, the topics may be impossible to create.
-        cx.shared.mirror.is_finished |= cx.shared.has_few_replicas();
-        self.is_finished = cx.shared.mirror.is_finished;
-        let operation = match &self.stage {
-            _ if self.is_finished => return,
-            _ if cx.shared.mirror.ends.is_empty() => {
-                cx.wake = Some(cx.now + PAUSE);
-                return;
-            }
-            Stage::Commit => Some(self.commit(cx)),
-            Stage::FetchOffsets => Some(Operation::GroupPositions { group: GROUP.to_owned() }),
-            Stage::Read(read) => read.next(),
-        };
-        if let Some(operation) = operation {
-            self.pending.begin((), operation, cx);
-        } else if let Stage::Read(read) = std::mem::replace(&mut self.stage, Stage::Commit) {
-            self.finish_round(&read.logs, cx);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        match (&mut self.stage, result) {
-            (_, Err(_)) => self.stage = Stage::Commit,
-            (Stage::Commit, Ok(_)) => self.stage = Stage::FetchOffsets,
-            (Stage::FetchOffsets, Ok(Outcome::Positions { positions })) => {
-                for (topic, index, translated) in positions.into_iter().filter(|(topic, ..)| topic != MIRRORED_TOPIC) {
-                    let origin = self.committed.get(&index).copied().unwrap_or(0);
-                    self.synced.entry((topic, index)).or_default().insert((origin, translated.0));
-                }
-                let topics = self.sources.iter().flat_map(|topic| [topic.clone(), copy_of(topic)]);
-                let read = LogReader::new(topics.chain([CHECKPOINTS_TOPIC.to_owned()]).collect());
-                self.stage = if self.is_final { Stage::Read(read) } else { Stage::Commit };
-            }
-            (Stage::FetchOffsets, Ok(other)) => panic!("unexpected outcome for a fetch of offsets: {other:?}"),
-            (Stage::Read(read), Ok(outcome)) => read.completed(outcome),
-        }
-        cx.wake = Some(cx.now + if matches!(self.stage, Stage::Commit) { PAUSE } else { 1 });
-    }
-
-    fn drain(&mut self) {}
-
-    fn awaited_user(&self) -> Option<&'static str> {
-        Some(MIRROR_USER)
-    }
-
-    fn idle(&self) -> bool {
-        self.is_finished
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("the mirror to catch up ({})", self.last_problem.trim_end_matches('.'))
+        cx.shared.mirror.is_finished = true;
+        None
     }
 }

@@ -2,59 +2,77 @@
 //!
 //! After the faults, the writer commits one more transaction to every partition.
 
-use tidelog_client::{CallId, Config, Failure, Operation, Outcome, TransactionConfig};
+use tidelog_client::{Config, Failure, Operation, Outcome, TransactionConfig};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
 use super::{CHECKPOINTS_TOPIC, PARTITIONS, SYNCS_TOPIC};
 use crate::scenario::{MirrorSpec, SECOND, Scenario};
+use crate::workload::process::{Process, Workload};
 use crate::workload::producer;
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::program::WorkloadContext;
 use crate::workload::topic_names::MIRRORED_TOPIC;
 
 /// The downtime after a failed call, in microseconds.
 const RETRY_BACKOFF: u64 = SECOND / 5;
 const ABORTS_PER_MILLE: u64 = 300;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
-    Uninitialized,
-    Idle,
-    Open { is_last: bool },
-    Ending { is_last: bool },
-    Done,
+/// Creates the writer. The run does not wait for it, but the verifier does.
+pub(super) fn workload(scenario: &Scenario, spec: MirrorSpec, (mut config, rng): (Config, Rng)) -> Box<Workload> {
+    config.delivery_timeout = Duration::from_secs(4);
+    let missing = vec![CHECKPOINTS_TOPIC, SYNCS_TOPIC, MIRRORED_TOPIC];
+    let writer = Writer { pause: spec.pause, replicas: scenario.brokers.min(3) as i16, rng, missing };
+    Workload::new("writer of the mirrored topic", config, writer, Writer::run).in_background()
 }
 
-#[derive(Debug)]
-pub(super) struct Writer {
+struct Writer {
     pause: u64,
     replicas: i16,
-    config: Config,
     rng: Rng,
-    pending: PendingCalls<()>,
     /// The topics that have yet to be created. The connectors would create their own with a limit on timestamps.
     missing: Vec<&'static str>,
-    stage: Stage,
-    /// The last failure, until the process has restarted.
-    failure: Option<Failure>,
-    is_draining: bool,
 }
 
 impl Writer {
-    pub(super) fn new(scenario: &Scenario, spec: MirrorSpec, (mut config, rng): (Config, Rng)) -> Self {
-        config.delivery_timeout = Duration::from_secs(4);
-        Self {
-            pause: spec.pause,
-            replicas: scenario.brokers.min(3) as i16,
-            config,
-            rng,
-            pending: PendingCalls::default(),
-            missing: vec![CHECKPOINTS_TOPIC, SYNCS_TOPIC, MIRRORED_TOPIC],
-            stage: Stage::Uninitialized,
-            failure: None,
-            is_draining: false,
+    async fn run(&mut self, process: Process) {
+        while let Some(name) = self.missing.last() {
+            self.call(&process, vec![self.create(name)]).await;
         }
+        process.shared(|shared| shared.mirror.has_topics = true);
+        let mut config = TransactionConfig::new(MIRRORED_TOPIC);
+        config.timeout = Duration::from_secs(3);
+        self.call(&process, vec![Operation::InitTransactions { config }]).await;
+        let mut is_last = false;
+        while !is_last {
+            is_last = process.is_draining();
+            let writes = process.with(|cx| self.draw_transaction(is_last, cx));
+            self.call(&process, writes).await;
+            let aborts = !is_last && self.rng.per_mille(ABORTS_PER_MILLE);
+            let end = if aborts { Operation::AbortTransaction } else { Operation::CommitTransaction };
+            self.call(&process, vec![end]).await;
+        }
+        process.shared(|shared| shared.mirror.is_written = true);
+    }
+
+    /// Makes the calls and pauses. If one of them fails, the process exits.
+    async fn call(&mut self, process: &Process, operations: Vec<Operation>) {
+        let mut handle = |_, result| {
+            let pause = if process.is_draining() { 1 } else { self.rng.between(1, self.pause) };
+            match result {
+                Ok(Outcome::Created { .. }) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {
+                    self.missing.pop();
+                    return 1;
+                }
+                Ok(Outcome::Produced { partition, offset: Some(offset), .. }) => {
+                    process.shared(|shared| shared.mirror.ends.insert(partition, offset.0 + 1));
+                }
+                Ok(_) => {}
+                Err(_) => process.exit_at_next_timer(RETRY_BACKOFF),
+            }
+            pause
+        };
+        process.call_together(operations, &mut handle).await;
     }
 
     fn create(&self, name: &str) -> Operation {
@@ -70,103 +88,19 @@ impl Writer {
         }
     }
 
-    fn write(&mut self, cx: &mut WorkloadContext<'_>) {
-        self.pending.begin((), Operation::BeginTransaction, cx);
+    fn draw_transaction(&mut self, is_last: bool, cx: &mut WorkloadContext<'_>) -> Vec<Operation> {
+        let mut operations = vec![Operation::BeginTransaction];
         for partition in 0..PARTITIONS as i32 {
-            for _ in 0..self.rng.between(self.is_draining.into(), 3) {
+            for _ in 0..self.rng.between(is_last.into(), 3) {
                 let padding = if self.rng.per_mille(50) { 1_500 } else { self.rng.below(40) };
                 let mut record = producer::record(cx.recorder.value(), padding, cx.clocks.wall, &mut self.rng);
                 if self.rng.per_mille(50) {
                     record.key = record.value.take();
                 }
                 let topic = MIRRORED_TOPIC.to_owned();
-                self.pending.begin((), Operation::Produce { topic, partition: Some(partition), record }, cx);
+                operations.push(Operation::Produce { topic, partition: Some(partition), record });
             }
         }
-    }
-}
-
-impl Program for Writer {
-    fn label(&self) -> String {
-        "writer of the mirrored topic".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.pending, self.failure) = Default::default();
-        if self.stage != Stage::Done {
-            self.stage = Stage::Uninitialized;
-        }
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn exits_for(&self) -> Option<u64> {
-        self.failure.as_ref().map(|_| RETRY_BACKOFF)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.failure.is_some() || !self.pending.is_idle() {
-            return;
-        }
-        if let Some(name) = self.missing.last() {
-            return self.pending.begin((), self.create(name), cx);
-        }
-        cx.shared.mirror.has_topics = true;
-        let operation = match self.stage {
-            Stage::Uninitialized => {
-                self.stage = Stage::Idle;
-                let mut config = TransactionConfig::new(MIRRORED_TOPIC);
-                config.timeout = Duration::from_secs(3);
-                Operation::InitTransactions { config }
-            }
-            Stage::Idle | Stage::Ending { is_last: false } => {
-                self.stage = Stage::Open { is_last: self.is_draining };
-                return self.write(cx);
-            }
-            Stage::Open { is_last } => {
-                self.stage = Stage::Ending { is_last };
-                match !is_last && self.rng.per_mille(ABORTS_PER_MILLE) {
-                    true => Operation::AbortTransaction,
-                    false => Operation::CommitTransaction,
-                }
-            }
-            Stage::Ending { is_last: true } | Stage::Done => {
-                (self.stage, cx.shared.mirror.is_written) = (Stage::Done, true);
-                return;
-            }
-        };
-        self.pending.begin((), operation, cx);
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        cx.wake = Some(cx.now + if self.is_draining { 1 } else { self.rng.between(1, self.pause) });
-        match result {
-            Ok(Outcome::Created { .. }) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {
-                self.missing.pop();
-                cx.wake = Some(cx.now + 1);
-            }
-            Ok(Outcome::Produced { partition, offset: Some(offset), .. }) => {
-                cx.shared.mirror.ends.insert(partition, offset.0 + 1);
-            }
-            Ok(_) => {}
-            Err(failure) => self.failure = Some(failure),
-        }
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    /// The verifier waits for the writer.
-    fn idle(&self) -> bool {
-        true
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("a transaction in {MIRRORED_TOPIC}")
+        operations
     }
 }
