@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_client::{
-    CallId, Config, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Record, TransactionConfig,
+    Config, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Record, TransactionConfig,
 };
 use tidelog_properties::{Details, Fact, Subject};
 use tidelog_protocol::id::Offset;
@@ -18,7 +18,8 @@ use tidelog_protocol::time::Duration;
 use crate::random::streams;
 use crate::report::trace::clipped;
 use crate::scenario::{SECOND, Scenario};
-use crate::workload::program::{Calls, Program, WorkloadContext, client_config};
+use crate::workload::process::{CallResult, Process, Workload};
+use crate::workload::program::client_config;
 
 // These topics hold transaction markers, so they have the prefix of the transactional workloads.
 /// Has as many partitions as there are brokers, so that each leads one.
@@ -86,18 +87,11 @@ pub(crate) struct Probe {
     /// The time that each call has to succeed, in microseconds.
     limit: u64,
     script: Vec<Call>,
-    /// The position of the current call, and of the first one that has never succeeded.
-    next: usize,
-    reached: usize,
     started: u64,
-    reached_at: u64,
-    calls: Calls,
-    /// When the next call is due, or `None` while one is pending.
-    due: Option<u64>,
+    first_call_at: u64,
     written: BTreeMap<i32, Offset>,
     /// The last known end offset of the partition of [`STRICT_TOPIC`].
     strict_end: Offset,
-    last_result: String,
 }
 
 impl Probe {
@@ -114,15 +108,10 @@ impl Probe {
             has_transactions: has_transactions(scenario),
             limit,
             script: Vec::new(),
-            next: 0,
-            reached: 0,
             started: now,
-            reached_at: now,
-            calls: Calls::default(),
-            due: Some(now),
+            first_call_at: now,
             written: BTreeMap::new(),
             strict_end: Offset(0),
-            last_result: "no result yet".to_owned(),
         }
     }
 
@@ -250,7 +239,7 @@ impl Probe {
     pub(crate) fn placing(mut self, delay: u64) -> Self {
         self.create(NEW_TOPIC, 2, 1);
         self.script[0].not_before = delay;
-        self.due = Some(self.started + delay);
+        self.first_call_at = self.started + delay;
         for partition in 0..self.partitions {
             self.add("a new topic that avoids the broken link", produce(NEW_TOPIC, partition), Expected::Success);
         }
@@ -302,7 +291,62 @@ impl Probe {
         self
     }
 
-    fn is_expected(&self, expected: Expected, result: &Result<Outcome, Failure>) -> bool {
+    pub(crate) fn into_workload(self) -> Box<Workload> {
+        Workload::new("lasting fault probe", self.config.clone(), self, Self::run)
+    }
+
+    async fn run(&mut self, process: Process) {
+        process.waits_for("the time of its first call");
+        process.rest_until(self.first_call_at).await;
+        let mut reached_at = self.started;
+        let mut pause = None;
+        for position in 0..self.script.len() {
+            let Call { goal, not_before, .. } = self.script[position];
+            let since = reached_at.max(self.started + not_before);
+            let mut waiting_for = format!("{goal} (no result yet)");
+            // The time limit also covers the earlier calls that a retry repeats.
+            let mut next = position;
+            while next <= position {
+                process.waits_for(waiting_for.clone());
+                if let Some(pause) = pause {
+                    process.wait(pause).await;
+                }
+                let call = &self.script[next];
+                let result = match (since + self.limit).saturating_sub(process.time()) {
+                    0 => None,
+                    left => process.timeout(left, process.call(call.operation.clone())).await,
+                };
+                let Some(result) = result else { return self.report_overdue(&process, goal, since, &waiting_for) };
+                if self.is_expected(call.expected, &result) {
+                    next += 1;
+                    pause = Some(call.pause);
+                } else {
+                    next = call.retry_from;
+                    pause = Some(RETRY_BACKOFF);
+                    let text = result.as_ref().map_or_else(Failure::to_string, |outcome| format!("{outcome:?}"));
+                    waiting_for = format!("{goal} (last result for {}: {})", call.goal, clipped(text, 300));
+                }
+                match (call.expected, result) {
+                    (Expected::UnchangedEnd, Ok(Outcome::Offset { offset: Some(end), .. })) => self.strict_end = end,
+                    (_, Ok(Outcome::Produced { partition, offset: Some(offset), .. })) => {
+                        self.written.insert(partition, offset);
+                    }
+                    _ => {}
+                }
+            }
+            reached_at = process.time();
+        }
+    }
+
+    fn report_overdue(&self, process: &Process, goal: &str, since: u64, waiting_for: &str) {
+        let observed = format!("a client is still waiting for {waiting_for}");
+        let details = Details::new(format!("{goal} within {} ms", self.limit / 1_000), observed)
+            .about([Subject::Topic(TOPIC.to_owned())])
+            .fact(Fact::new(since, format!("The time limit for {goal} starts")));
+        process.shared(|shared| _ = shared.lasting_fault.overdue.get_or_insert((self.limit, details)));
+    }
+
+    fn is_expected(&self, expected: Expected, result: &CallResult) -> bool {
         let outcome = match (expected, result) {
             (Expected::Failure, _) => return result.is_err(),
             (Expected::SuccessOr(allowed), Err(Failure::Definite { error, .. })) => return *error == allowed,
@@ -364,67 +408,4 @@ fn produce(topic: &str, partition: i32) -> Operation {
 
 fn latest(topic: &str, partition: i32, level: IsolationLevel) -> Operation {
     Operation::ListOffsetsWithIsolation { topic: topic.to_owned(), partition, at: OffsetSpec::Latest, level }
-}
-
-impl Program for Probe {
-    fn label(&self) -> String {
-        "lasting fault probe".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        let Some(first_open) = self.script.get(self.reached) else { return };
-        let since = self.reached_at.max(self.started + first_open.not_before);
-        if cx.now >= since + self.limit {
-            let observed = format!("a client is still waiting for {}", self.waiting_for());
-            let details = Details::new(format!("{} within {} ms", first_open.goal, self.limit / 1_000), observed)
-                .about([Subject::Topic(TOPIC.to_owned())])
-                .fact(Fact::new(since, format!("The time limit for {} starts", first_open.goal)));
-            cx.shared.lasting_fault.overdue.get_or_insert((self.limit, details));
-            self.reached = self.script.len();
-            return;
-        }
-        if self.due.take_if(|at| *at <= cx.now).is_some() {
-            cx.calls.push((self.calls.next_id(), self.script[self.next].operation.clone()));
-        }
-        cx.wake = Some(self.due.unwrap_or(u64::MAX).min(since + self.limit));
-    }
-
-    fn completed(&mut self, _: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        let call = &self.script[self.next];
-        let pause = if self.is_expected(call.expected, &result) {
-            self.next += 1;
-            call.pause
-        } else {
-            self.next = call.retry_from;
-            let text = result.as_ref().map_or_else(Failure::to_string, |outcome| format!("{outcome:?}"));
-            self.last_result = format!("last result for {}: {}", call.goal, clipped(text, 300));
-            RETRY_BACKOFF
-        };
-        if let (Expected::UnchangedEnd, Ok(Outcome::Offset { offset: Some(end), .. })) = (call.expected, &result) {
-            self.strict_end = *end;
-        }
-        if let Ok(Outcome::Produced { partition, offset: Some(offset), .. }) = result {
-            self.written.insert(partition, offset);
-        }
-        if self.next > self.reached {
-            (self.reached, self.reached_at) = (self.next, cx.now);
-            self.last_result = "no result yet".to_owned();
-        }
-        self.due = Some(cx.now + pause);
-        cx.wake = self.due;
-    }
-
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        self.reached == self.script.len()
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("{} ({})", self.script.get(self.reached).map_or("nothing", |call| call.goal), self.last_result)
-    }
 }

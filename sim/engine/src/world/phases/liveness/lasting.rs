@@ -153,7 +153,7 @@ impl LastingCheck {
         let lost = u64::from(may_hang) * LOST_REQUESTS * REQUEST_TIMEOUT;
         let limit = rt.election_timeouts(FAIL_OVER_ELECTIONS) + CALL_TIME + lost;
         let probe = script(Probe::new(&rt.scenario, self.probes.len() as u64, rt.now, limit));
-        self.probes.push(clients.add(rt, network, Box::new(probe), 1_000));
+        self.probes.push(clients.add(rt, network, probe.into_workload(), 1_000));
     }
 
     fn prepare_lasting_fault(
