@@ -15,7 +15,7 @@ use crate::machine::command_host::{CommandHost, advance, request};
 use crate::random::streams;
 use crate::scenario::{BackupSpec, SECOND, Scenario};
 use crate::workload::backup_store::{Ended, SharedBackups};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, client_config, config_for_incarnation};
+use crate::workload::program::{Program, WorkloadContext, client_config, config_for_incarnation};
 
 /// The longest duration of a request to a store, in microseconds.
 const STORE_LATENCY: u64 = 4_000;
@@ -37,7 +37,8 @@ struct Operator {
     rng: Rng,
     host: CommandHost,
     command: Option<Command>,
-    calls: PendingCalls<u64>,
+    /// The number of requests to brokers without a result. The id of each call is its ticket.
+    pending_calls: usize,
     /// The requests to the backups' store, by the time of their effect and their ticket. They survive a kill.
     requests: BTreeMap<(u64, u64), StoreCommand>,
     next_start: u64,
@@ -60,7 +61,7 @@ pub(super) fn programs(scenario: &Scenario) -> impl Iterator<Item = Box<dyn Prog
             rng,
             host: CommandHost::default(),
             command: None,
-            calls: PendingCalls::default(),
+            pending_calls: 0,
             requests: BTreeMap::new(),
             suspends_after: None,
             suspended_until: 0,
@@ -157,7 +158,8 @@ impl Program for Operator {
         for (ticket, op) in queues.started.drain(..) {
             match op {
                 Op::Broker(node, bytes) => {
-                    self.calls.begin(ticket, Operation::Nodes(NodeOperation::Backup(node, bytes)), cx)
+                    self.pending_calls += 1;
+                    cx.calls.push((CallId(ticket), Operation::Nodes(NodeOperation::Backup(node, bytes))));
                 }
                 Op::Store(command) => {
                     _ = self.requests.insert((cx.now + self.rng.between(1, STORE_LATENCY), ticket), command)
@@ -185,7 +187,8 @@ impl Program for Operator {
             Ok(other) => unreachable!("a backup's request has the outcome {other:?}"),
             Err(failure) => Err(Failure::Failed(failure.to_string())),
         };
-        self.host.0.borrow_mut().done.push_back((self.calls.end(call), done));
+        self.pending_calls -= 1;
+        self.host.0.borrow_mut().done.push_back((call.0, done));
         self.suspends_after = self.suspends_after.and_then(|left| left.checked_sub(1));
         if self.suspends_after == Some(0) && cx.now < cx.faults_end {
             // That outlasts a hold.
@@ -196,7 +199,7 @@ impl Program for Operator {
 
     fn restarted(&mut self, incarnation: u64) -> Config {
         self.command = None;
-        self.calls.forget().for_each(drop);
+        self.pending_calls = 0;
         config_for_incarnation(&self.config, incarnation)
     }
 
@@ -205,7 +208,7 @@ impl Program for Operator {
     }
 
     fn idle(&self) -> bool {
-        self.command.is_none() && !self.needs_backup && self.calls.is_idle()
+        self.command.is_none() && !self.needs_backup && self.pending_calls == 0
     }
 
     fn waiting_for(&self) -> String {
