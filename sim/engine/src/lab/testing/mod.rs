@@ -338,8 +338,8 @@ fn read(file: &Path) -> Result<String, String> {
 fn target_directory() -> PathBuf {
     let program = env::current_exe().unwrap_or_default();
     let target = program.ancestors().find(|directory| directory.join("CACHEDIR.TAG").exists());
-    // Cargo tags only a directory that it has created itself. Tests are in `PROFILE/deps`.
-    let target = target.or_else(|| program.parent().filter(|it| it.ends_with("deps"))?.parent()?.parent());
+    // Cargo tags only a directory that it has created itself. Tests are below `PROFILE/build`.
+    let target = target.or_else(|| program.ancestors().find(|it| it.ends_with("build"))?.parent()?.parent());
     target.map_or_else(|| PathBuf::from("target"), Path::to_owned)
 }
 
