@@ -62,6 +62,16 @@ impl Process {
         self.connections().iter().for_each(Connection::close);
     }
 
+    /// Completes when an open raw connection is next refused, broken or closed by its broker.
+    pub(crate) fn disconnection(&self) -> Pending<()> {
+        let (sender, receiver) = oneshot::channel();
+        self.network(|network| {
+            network.disconnections.retain(|sender| !sender.is_canceled());
+            network.disconnections.push(sender);
+        });
+        Pending(receiver)
+    }
+
     /// Starts another Kafka client.
     pub(crate) fn open_client(&self, config: Config) -> OwnClient {
         let number = self.network(|network| {
@@ -88,6 +98,11 @@ impl Connection {
             network.fail_lost_requests();
         });
         Pending(receiver)
+    }
+
+    /// Whether neither side has closed the connection.
+    pub(crate) fn is_open(&self) -> bool {
+        self.process.network(|network| network.raw.all().contains(&self.id))
     }
 
     /// Returns the number of requests that wait for their responses.
@@ -139,6 +154,8 @@ pub(super) struct Network {
     requests: Vec<(u64, ResponseSender)>,
     /// Whether a request has ended without a response since the last [`Network::flush`].
     has_lost_requests: bool,
+    /// The callers of [`Process::disconnection`].
+    disconnections: Vec<Sender<()>>,
     clients: BTreeMap<u64, ClientEntry>,
     last_client: u64,
     /// What the simulator has yet to carry out.
@@ -153,6 +170,7 @@ impl Network {
             raw,
             requests: Vec::new(),
             has_lost_requests: false,
+            disconnections: Vec::new(),
             clients: BTreeMap::new(),
             last_client: 0,
             effects: Vec::new(),
@@ -167,6 +185,11 @@ impl Network {
                 link.on_net(now, &input, &mut |effect| self.effects.push(effect));
             }
             return Vec::new();
+        }
+        if matches!(input, Input::Disconnected { .. }) && self.raw.all().contains(&conn) {
+            for sender in self.disconnections.drain(..) {
+                let _ = sender.send(());
+            }
         }
         let mut responses = Vec::new();
         for (_, response) in self.raw.receive(input, &mut self.effects) {

@@ -54,6 +54,8 @@ pub(crate) struct Workload {
     /// The wake-up that the simulator was last asked for.
     wake_at: Option<u64>,
     idle: Idle,
+    is_unfinished_after_kill: Option<bool>,
+    keeps_seed: bool,
     skipped_turn: Option<u64>,
     defers_kills: bool,
     credentials: Option<Credentials>,
@@ -100,6 +102,8 @@ impl Workload {
             tasks: FuturesUnordered::new(),
             wake_at: None,
             idle: Idle::Always,
+            is_unfinished_after_kill: None,
+            keeps_seed: false,
             skipped_turn: None,
             defers_kills: false,
             credentials: None,
@@ -127,6 +131,18 @@ impl Workload {
     pub(crate) fn until_drained(mut self: Box<Self>) -> Box<Self> {
         self.idle = Idle::Drained;
         self.in_background()
+    }
+
+    /// Each kill calls [`Process::set_unfinished`] with this value.
+    pub(crate) fn unfinished_after_kill(mut self: Box<Self>, is_unfinished: bool) -> Box<Self> {
+        self.is_unfinished_after_kill = Some(is_unfinished);
+        self
+    }
+
+    /// The Kafka clients of all incarnations have the same seed.
+    pub(crate) fn keeping_seed(mut self: Box<Self>) -> Box<Self> {
+        self.keeps_seed = true;
+        self
     }
 
     /// The simulator waits for [`Process::set_ready`] before it starts what depends on this workload.
@@ -314,7 +330,10 @@ impl Program for Workload {
         status.exits_for = None;
         status.exits_at_timer_for = None;
         status.deferred_kill = None;
-        config_for_incarnation(&self.config, incarnation)
+        if let Some(is_unfinished) = self.is_unfinished_after_kill {
+            status.is_unfinished = is_unfinished;
+        }
+        if self.keeps_seed { self.config.clone() } else { config_for_incarnation(&self.config, incarnation) }
     }
 
     fn exits_for(&self) -> Option<u64> {

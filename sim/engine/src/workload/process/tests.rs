@@ -123,3 +123,30 @@ fn deferred_kill_spares_a_function_that_has_returned() {
     assert_eq!(step(1_000, |cx| it.wake(cx)).wake, None);
     assert_eq!(it.exits_for(), None);
 }
+
+#[test]
+fn disconnection_completes_only_for_a_connection_that_the_workload_has_not_closed() {
+    let mut it = workload((), async |(), process| {
+        let kept = process.connect(1);
+        process.connect(2).close();
+        process.disconnection().await;
+        assert!(!kept.is_open());
+    });
+    let effects = step(0, |cx| it.wake(cx)).effects;
+    let [Effect::Connect { conn: kept, .. }, Effect::Connect { conn: closed, .. }, _] = effects[..] else {
+        panic!("two connections")
+    };
+    step(1, |cx| it.on_network_input(Input::Disconnected { conn: closed }, cx));
+    assert!(!it.idle());
+    step(2, |cx| it.on_network_input(Input::Disconnected { conn: kept }, cx));
+    assert!(it.idle());
+}
+
+#[test]
+fn kill_can_make_a_workload_unfinished() {
+    let mut it = workload((), async |(), process| process.wait(10).await).in_background().unfinished_after_kill(true);
+    step(0, |cx| it.wake(cx));
+    assert!(it.idle());
+    it.restarted(1);
+    assert!(!it.idle());
+}
