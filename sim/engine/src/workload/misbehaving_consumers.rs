@@ -9,16 +9,16 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_client::Config;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
-use super::program::{Program, WorkloadContext, client_config};
-use super::raw_connections::RawConnections;
+use super::process::{Connection, InFlight, Process, Workload};
+use super::program::{Program, client_config};
 use super::raw_member::{COMMIT_VERSION, RawMember};
 use super::subscriptions::Subscriptions;
 use super::transactions::COPY_GROUP;
@@ -35,6 +35,14 @@ const REBALANCE_TIMEOUT: u64 = SECOND;
 /// The share of lost responses, and of revocations that outlast the rebalance timeout, per thousand.
 const LOSSES: u64 = 60;
 
+/// A request whose response the workload reads.
+enum Request {
+    Heartbeat { member: u64 },
+    Describe { node: i32 },
+}
+
+type Requests = InFlight<Request, Option<ResponseBody>>;
+
 #[derive(Debug)]
 struct Member {
     number: u64,
@@ -44,7 +52,7 @@ struct Member {
     owned: BTreeSet<(TopicId, i32)>,
     /// When it gives up the owned partitions that are no longer assigned.
     revokes_at: u64,
-    conn: Option<u64>,
+    conn: Option<Connection>,
 }
 
 impl Member {
@@ -84,7 +92,6 @@ impl Member {
     }
 }
 
-#[derive(Debug)]
 struct MisbehavingConsumers {
     /// See [`ConsumerProtocolSpec::misbehaviour`](crate::ConsumerProtocolSpec::misbehaviour).
     misbehaviour: u64,
@@ -95,20 +102,17 @@ struct MisbehavingConsumers {
     subscriptions: Subscriptions,
     config: Config,
     rng: Rng,
-    /// A heartbeat is tagged with the number of its member, and a description with its broker.
-    connections: RawConnections<Option<u64>>,
     /// The broker that may be the coordinator.
     node: i32,
     members: Vec<Member>,
     members_max: usize,
     last_number: u64,
-    is_draining: bool,
 }
 
 pub(super) fn program(scenario: &Scenario) -> Option<Box<dyn Program>> {
     let spec = scenario.variations.consumer_protocol.filter(|spec| spec.misbehaviour > 0)?;
     let rng = Rng::stream(scenario.seed, &[streams::CONSUMER_PROTOCOL, 1]);
-    Some(Box::new(MisbehavingConsumers::new(scenario, spec.misbehaviour, rng)))
+    Some(MisbehavingConsumers::new(scenario, spec.misbehaviour, rng).into_workload())
 }
 
 /// Creates the stubborn members, if the run has them.
@@ -118,13 +122,8 @@ pub(super) fn stubborn(scenario: &Scenario) -> Option<Box<dyn Program>> {
     }
     let consumers = MisbehavingConsumers::new(scenario, 0, Rng::stream(scenario.seed, &[streams::TIMERS, 3]));
     let described = vec![STUBBORN_GROUP.to_owned()];
-    Some(Box::new(MisbehavingConsumers {
-        group: STUBBORN_GROUP,
-        is_stubborn: true,
-        described,
-        members_max: 2,
-        ..consumers
-    }))
+    let stubborn = MisbehavingConsumers { group: STUBBORN_GROUP, is_stubborn: true, described, members_max: 2, ..consumers };
+    Some(stubborn.into_workload())
 }
 
 impl MisbehavingConsumers {
@@ -138,14 +137,68 @@ impl MisbehavingConsumers {
             described: groups.chain([GROUP, COPY_GROUP].map(str::to_owned)).collect(),
             subscriptions: Subscriptions::new(scenario, 0),
             config: client_config(scenario, "strays", &mut rng),
-            connections: RawConnections::new(),
             node: 1,
             members: Vec::new(),
             members_max: rng.between(2, 4) as usize,
             last_number: 0,
-            is_draining: false,
             rng,
         }
+    }
+
+    fn into_workload(self) -> Box<Workload> {
+        let config = self.config.clone();
+        Workload::new("misbehaving consumers", config, self, Self::run).until_draining().with_turns(PAUSE)
+    }
+
+    async fn run(&mut self, process: Process) {
+        self.members.clear();
+        let pause_max = if self.is_stubborn { 4 * PAUSE } else { 2 * PAUSE };
+        let mut requests = Requests::new();
+        while !process.is_draining() {
+            let mut pause = process.rest(self.rng.between(1, pause_max));
+            if self.rng.per_mille(300) {
+                self.describe_groups(&process, &mut requests);
+            } else {
+                let mut member = self.take_any_member();
+                if self.take_turn(&mut member, &process, &mut requests) {
+                    self.members.push(member);
+                }
+            }
+            while let Some(exchange) = requests.next_before(&mut pause).await {
+                match exchange {
+                    (Request::Heartbeat { member }, Some(ResponseBody::ConsumerGroupHeartbeat(response))) => {
+                        self.on_heartbeat(member, &response, process.time());
+                    }
+                    (Request::Describe { node }, Some(ResponseBody::ConsumerGroupDescribe(response))) => {
+                        self.on_description(node, &response);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        process.close_connections();
+    }
+
+    fn describe_groups(&mut self, process: &Process, requests: &mut Requests) {
+        let node = self.any_broker();
+        let conn = process.connection_to(node);
+        if conn.pending_requests() == 0 {
+            let request = ConsumerGroupDescribeRequest { group_ids: self.described.clone(), ..Default::default() };
+            requests.push(Request::Describe { node }, conn.request(VERSION, &request.into()));
+        }
+    }
+
+    fn on_description(&mut self, node: i32, response: &ConsumerGroupDescribeResponse) {
+        let is_coordinator = |code| code == 0 || code == ErrorCode::GroupIdNotFound.code();
+        if response.groups.iter().any(|group| group.group_id == self.group && is_coordinator(group.error_code)) {
+            self.node = node;
+        }
+    }
+
+    /// Removes a random member from the list, or creates one if the list is not full.
+    fn take_any_member(&mut self) -> Member {
+        let at = self.rng.below(self.members_max as u64) as usize;
+        if at < self.members.len() { self.members.swap_remove(at) } else { self.new_member() }
     }
 
     fn subscribe(&mut self, heartbeat: &mut ConsumerGroupHeartbeatRequest) {
@@ -172,25 +225,23 @@ impl MisbehavingConsumers {
     }
 
     /// Lets a member send a request. Returns whether the member stays.
-    fn take_turn(&mut self, member: &mut Member, cx: &mut WorkloadContext<'_>) -> bool {
-        let conn = member.conn.filter(|conn| self.connections.all().contains(conn));
-        if let Some(conn) = conn.filter(|conn| self.connections.pending_on(*conn) > 0) {
+    fn take_turn(&mut self, member: &mut Member, process: &Process, requests: &mut Requests) -> bool {
+        let conn = member.conn.take().filter(Connection::is_open).unwrap_or_else(|| process.connect(self.node));
+        member.conn = Some(conn.clone());
+        if conn.pending_requests() > 0 {
             if self.rng.per_mille(100) {
-                self.connections.close(conn, &mut cx.net_effects);
+                conn.close();
             }
             return true;
         }
-        let conn = conn.unwrap_or_else(|| self.connections.open(self.node, &mut cx.net_effects));
-        member.conn = Some(conn);
         let epoch = member.heartbeat.member_epoch;
         // With its current epoch, a member may commit any partition.
         if epoch > 3 && self.rng.per_mille(150) {
-            let Some(partition) = self.rng.pick(&cx.shared.partitions()).cloned() else { return true };
+            let Some(partition) = self.rng.pick(&process.shared(|shared| shared.partitions())).cloned() else { return true };
             let mut committer = RawMember::new(self.group.to_owned(), 0, 0);
             committer.id.clone_from(&member.heartbeat.member_id);
             committer.generation = epoch - self.rng.between(1, 3) as i32;
-            let commit = committer.commit(partition, cx.now.cast_signed());
-            self.connections.send(conn, COMMIT_VERSION, &commit, None, &mut cx.net_effects);
+            conn.request(COMMIT_VERSION, &committer.commit(partition, process.time().cast_signed()));
             return true;
         }
         if epoch > 0 && self.rng.per_mille(self.misbehaviour) {
@@ -211,7 +262,8 @@ impl MisbehavingConsumers {
             member.heartbeat.subscribed_topic_names = Some(Vec::new());
             member.heartbeat.subscribed_topic_regex = Some(String::new());
         }
-        self.connections.send(conn, VERSION, &member.heartbeat(cx.now), Some(member.number), &mut cx.net_effects);
+        let response = conn.request(VERSION, &member.heartbeat(process.time()));
+        requests.push(Request::Heartbeat { member: member.number }, response);
         if member.heartbeat.member_epoch == STATIC_LEAVE_EPOCH {
             // A static member restarts with a new member id.
             self.last_number += 1;
@@ -222,113 +274,28 @@ impl MisbehavingConsumers {
         member.heartbeat.member_epoch >= 0
     }
 
-    fn on_heartbeat(&mut self, number: u64, response: &ConsumerGroupHeartbeatResponse, cx: &mut WorkloadContext<'_>) {
+    fn on_heartbeat(&mut self, number: u64, response: &ConsumerGroupHeartbeatResponse, now: u64) {
         let Some(at) = self.members.iter().position(|member| member.number == number) else { return };
         let member = &mut self.members[at];
         match ErrorCode::from_code(response.error_code).expect("the response has a known error code") {
             ErrorCode::None if self.is_stubborn => return member.accept(response, u64::MAX),
             ErrorCode::None if !self.rng.per_mille(LOSSES) => {
                 let longest = if self.rng.per_mille(LOSSES) { 4 * REBALANCE_TIMEOUT } else { REBALANCE_TIMEOUT / 2 };
-                return member.accept(response, cx.now + self.rng.below(longest));
+                return member.accept(response, now + self.rng.below(longest));
             }
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId if self.rng.per_mille(500) => {
                 return member.lose_partitions();
             }
-            ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId => drop(self.members.swap_remove(at)),
+            ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId => return drop(self.members.swap_remove(at)),
             ErrorCode::NotCoordinator => self.node = self.any_broker(),
             _ => {}
         }
-        self.close_connection_of(number, cx);
-    }
-
-    fn close_connection_of(&mut self, number: u64, cx: &mut WorkloadContext<'_>) {
-        let conn = self.members.iter().find(|member| member.number == number).and_then(|member| member.conn);
-        conn.into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
+        if let Some(conn) = &self.members[at].conn {
+            conn.close();
+        }
     }
 
     fn any_broker(&mut self) -> i32 {
         self.rng.between(1, self.brokers.into()) as i32
-    }
-}
-
-impl Program for MisbehavingConsumers {
-    fn label(&self) -> String {
-        "misbehaving consumers".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.connections.reset();
-        self.members.clear();
-        self.config.clone()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(PAUSE)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_draining {
-            return self.connections.close_all(&mut cx.net_effects);
-        }
-        cx.wake = Some(cx.now + self.rng.between(1, if self.is_stubborn { 4 } else { 2 } * PAUSE));
-        if self.rng.per_mille(300) {
-            let request = ConsumerGroupDescribeRequest { group_ids: self.described.clone(), ..Default::default() };
-            let node = self.any_broker();
-            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-            if self.connections.pending_on(conn) == 0 {
-                self.connections.send(
-                    conn,
-                    VERSION,
-                    &request.into(),
-                    Some(node.unsigned_abs().into()),
-                    &mut cx.net_effects,
-                );
-            }
-            return;
-        }
-        let at = self.rng.below(self.members_max as u64) as usize;
-        let mut member = if at < self.members.len() { self.members.swap_remove(at) } else { self.new_member() };
-        if self.take_turn(&mut member, cx) {
-            self.members.push(member);
-        }
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for (tag, response) in self.connections.handle(input, &mut cx.net_effects) {
-            match (tag, response) {
-                (Some(number), ResponseBody::ConsumerGroupHeartbeat(it)) => self.on_heartbeat(number, &it, cx),
-                (Some(node), ResponseBody::ConsumerGroupDescribe(it)) => {
-                    let is_coordinator = |code| code == 0 || code == ErrorCode::GroupIdNotFound.code();
-                    if it.groups.iter().any(|group| group.group_id == self.group && is_coordinator(group.error_code)) {
-                        self.node = node as i32;
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program makes no calls, but {call:?} completed");
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.is_draining
-    }
-
-    fn waiting_for(&self) -> String {
-        "nothing".to_owned()
     }
 }

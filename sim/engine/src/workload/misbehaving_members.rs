@@ -8,33 +8,29 @@
 //! Such a group seldom finishes a rebalance. The [`stubborn`] members of another group follow the protocol, so that it
 //! passes through all phases quickly, except that each has one [`Habit`].
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
+use tidelog_client::Config;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
-use super::raw_connections::RawConnections;
+use super::process::{Connection, InFlight, Process, Workload};
 use super::raw_member::{
-    COMMIT_VERSION, FETCH_VERSION, JOIN_VERSION, RawMember, coordinator, find_coordinator, offset_fetch,
+    COMMIT_VERSION, FETCH_VERSION, FIND_VERSION, JOIN_VERSION, RawMember, coordinator, find_coordinator, offset_fetch,
 };
 use super::subscriptions::Subscriptions;
 use crate::random::streams;
 use crate::scenario::{GroupSpec, SECOND, Scenario};
-use crate::workload::program::{Program, WorkloadContext, client_config};
+use crate::workload::program::{Program, client_config};
 
-const FIND_VERSION: i16 = 6;
 /// The number of instance ids that the static members share.
 const INSTANCE_IDS: u64 = 2;
 /// In every second period of this length, no stubborn member restarts or leaves, so only a timer ends a stalled phase.
 const CALM_PERIOD: u64 = 4 * SECOND;
 
-/// The purpose of a request.
-#[derive(Debug)]
-enum Purpose {
-    Coordinator,
-    Offsets,
-    /// A request of the member with this number.
-    Member(u64),
-}
+/// The requests whose responses the workload reads. Each has the number of its member, except FindCoordinator.
+type Requests = InFlight<Option<u64>, Option<ResponseBody>>;
 
 /// How a stubborn member departs from the protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,20 +52,17 @@ struct Member {
     number: u64,
     habit: Option<Habit>,
     consumer: RawMember,
-    conn: Option<u64>,
+    conn: Option<Connection>,
     request_pending: bool,
 }
 
-#[derive(Debug)]
-pub(super) struct MisbehavingMembers {
+struct MisbehavingMembers {
     spec: GroupSpec,
     group: String,
     brokers: u32,
-    config: Config,
     rng: Rng,
     /// The source of random subscriptions, if the members have any.
     subscriptions: Option<(Subscriptions, Rng)>,
-    connections: RawConnections<Purpose>,
     coordinator: Option<i32>,
     members: Vec<Member>,
     /// The number of the most recently added member.
@@ -77,7 +70,11 @@ pub(super) struct MisbehavingMembers {
     /// The last offset committed. Each commit uses a new offset.
     offset: i64,
     is_stubborn: bool,
-    draining: bool,
+}
+
+/// Creates the members that misbehave beside the scenario's group with index `group`.
+pub(super) fn workload(scenario: &Scenario, group: u32, config: Config, rng: Rng) -> Box<Workload> {
+    MisbehavingMembers::new(scenario, group, rng).into_workload(config)
 }
 
 /// Creates the stubborn members, if the run has them.
@@ -89,17 +86,29 @@ pub(super) fn stubborn(scenario: &Scenario) -> Option<Box<dyn Program>> {
     let mut rng = Rng::stream(scenario.seed, &[streams::TIMERS, 2]);
     let config = client_config(scenario, "strays", &mut rng);
     let spec = GroupSpec { strays: 3, session: 2 * SECOND, rebalance: SECOND, pause: SECOND / 12, ..first.clone() };
-    let members = MisbehavingMembers::new(scenario, 0, config, rng);
-    Some(Box::new(MisbehavingMembers {
+    let members = MisbehavingMembers {
         spec,
         group: "stubborn".to_owned(),
         subscriptions: None,
         is_stubborn: true,
-        ..members
-    }))
+        ..MisbehavingMembers::new(scenario, 0, rng)
+    };
+    Some(members.into_workload(config))
 }
 
 impl Member {
+    fn send(&mut self, coordinator: i32, version: i16, body: &RequestBody, process: &Process, requests: &mut Requests) {
+        let conn = self.conn.get_or_insert_with(|| process.connect(coordinator));
+        requests.push(Some(self.number), conn.request(version, body));
+        self.request_pending = true;
+    }
+
+    fn disconnect(&mut self) {
+        if let Some(conn) = self.conn.take() {
+            conn.close();
+        }
+    }
+
     /// Draws the next request of a stubborn member, with its version. `None` means that it stops for good.
     fn follow_habit(&self, habit: Habit, leaves: bool) -> Option<(i16, RequestBody)> {
         let consumer = &self.consumer;
@@ -116,27 +125,78 @@ impl Member {
 }
 
 impl MisbehavingMembers {
-    pub(super) fn new(scenario: &Scenario, group: u32, config: Config, rng: Rng) -> Self {
-        let (spec, brokers) = (scenario.groups[group as usize].clone(), scenario.brokers);
+    fn new(scenario: &Scenario, group: u32, rng: Rng) -> Self {
         let subscriptions = Some(Subscriptions::new(scenario, group)).filter(Subscriptions::change);
-        let subscriptions =
-            subscriptions.zip(Some(Rng::stream(scenario.seed, &[streams::SUBSCRIPTIONS, group.into()])));
-        let group = format!("strays-{group}");
-        let (connections, members) = (RawConnections::new(), Vec::new());
+        let subscription_rng = Rng::stream(scenario.seed, &[streams::SUBSCRIPTIONS, group.into()]);
         Self {
-            spec,
-            group,
-            brokers,
-            config,
+            spec: scenario.groups[group as usize].clone(),
+            group: format!("strays-{group}"),
+            brokers: scenario.brokers,
             rng,
-            subscriptions,
-            connections,
+            subscriptions: subscriptions.zip(Some(subscription_rng)),
             coordinator: None,
-            members,
+            members: Vec::new(),
             last_number: 0,
             offset: 0,
             is_stubborn: false,
-            draining: false,
+        }
+    }
+
+    fn into_workload(self, config: Config) -> Box<Workload> {
+        let pause = self.spec.pause;
+        Workload::new("misbehaving members", config, self, Self::run).until_draining().with_turns(pause)
+    }
+
+    async fn run(&mut self, process: Process) {
+        self.members.clear();
+        let mut requests = Requests::new();
+        while !process.is_draining() {
+            self.add_members();
+            if self.coordinator.is_none() || self.rng.per_mille(20) {
+                let conn = process.connection_to(self.any_broker());
+                requests.push(None, conn.request(FIND_VERSION, &find_coordinator(&self.group)));
+            }
+            if !self.is_stubborn && self.rng.per_mille(200) {
+                // A former coordinator may not know yet that it was replaced.
+                process.connection_to(self.any_broker()).request(FETCH_VERSION, &offset_fetch(&self.group));
+            }
+            match self.coordinator {
+                Some(coordinator) if self.is_stubborn => self.send_habitual_request(coordinator, &process, &mut requests),
+                Some(coordinator) => self.send_random_request(coordinator, &process, &mut requests),
+                None => {}
+            }
+            self.pause(&process, &mut requests).await;
+        }
+    }
+
+    /// Handles responses and lost connections until the next turn.
+    async fn pause(&mut self, process: &Process, requests: &mut Requests) {
+        let mut pause = process.rest(self.rng.between(1, self.spec.pause));
+        loop {
+            let exchange = match select(process.disconnection(), pin!(requests.next_before(&mut pause))).await {
+                Either::Left(_) => {
+                    self.forget_lost_connections();
+                    continue;
+                }
+                Either::Right((exchange, _)) => exchange,
+            };
+            match exchange {
+                Some((Some(number), Some(response))) => self.handle_member_response(number, &response),
+                Some((None, Some(ResponseBody::FindCoordinator(response)))) => self.coordinator = coordinator(&response),
+                Some(_) => {}
+                None => return,
+            }
+        }
+    }
+
+    fn forget_lost_connections(&mut self) {
+        for member in &mut self.members {
+            if member.conn.take_if(|conn| !conn.is_open()).is_some() {
+                member.request_pending = false;
+                if self.is_stubborn {
+                    self.coordinator = None;
+                }
+            }
         }
     }
 
@@ -170,13 +230,13 @@ impl MisbehavingMembers {
         [Leaves, Leaves, Leaves, NeverRejoins, NeverSyncs, Vanishes][self.rng.below(6) as usize]
     }
 
-    fn send_habitual_request(&mut self, coordinator: i32, cx: &mut WorkloadContext<'_>) {
+    fn send_habitual_request(&mut self, coordinator: i32, process: &Process, requests: &mut Requests) {
         let at = self.rng.below(self.members.len() as u64) as usize;
         let member = &mut self.members[at];
         let Some(habit) = member.habit else { return };
         // The wait for the leader's assignment is the shortest phase.
         let awaits_assignment = member.consumer.generation >= 0 && !member.consumer.assigned;
-        let is_calm = cx.now / CALM_PERIOD % 2 == 1;
+        let is_calm = process.time() / CALM_PERIOD % 2 == 1;
         let restarts =
             habit == Habit::Restarts && !is_calm && self.rng.per_mille(if awaits_assignment { 300 } else { 50 });
         if restarts {
@@ -184,36 +244,27 @@ impl MisbehavingMembers {
         }
         // A coordinator that has lost power never responds.
         if restarts || (member.request_pending && self.rng.per_mille(20)) {
-            member.conn.take().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
+            member.disconnect();
         } else if member.request_pending {
             return;
         }
         match member.follow_habit(habit, !is_calm && self.rng.per_mille(200)) {
-            Some((version, body)) => self.send(at, coordinator, version, &body, cx),
+            Some((version, body)) => member.send(coordinator, version, &body, process, requests),
             None => drop(self.members.swap_remove(at)),
         }
     }
 
-    fn send(&mut self, at: usize, coordinator: i32, version: i16, body: &RequestBody, cx: &mut WorkloadContext<'_>) {
-        let Member { number, conn, request_pending, .. } = &mut self.members[at];
-        let known = conn.filter(|conn| self.connections.all().contains(conn));
-        let conn_id = known.unwrap_or_else(|| self.connections.open(coordinator, &mut cx.net_effects));
-        (*conn, *request_pending) = (Some(conn_id), true);
-        self.connections.send(conn_id, version, body, Purpose::Member(*number), &mut cx.net_effects);
-    }
-
     /// Lets a random member send a request, whether or not it is valid in the member's state.
-    fn send_random_request(&mut self, coordinator: i32, cx: &mut WorkloadContext<'_>) {
+    fn send_random_request(&mut self, coordinator: i32, process: &Process, requests: &mut Requests) {
         let at = self.rng.below(self.members.len() as u64) as usize;
         let chance = self.rng.below(1_000);
-        let topic_partitions = cx.shared.partitions();
+        let topic_partitions = process.shared(|shared| shared.partitions());
         let Some(topic_partition) = self.rng.pick(&topic_partitions).cloned() else { return };
-        let Member { consumer, conn, request_pending, .. } = &mut self.members[at];
+        let Member { consumer, request_pending, .. } = &mut self.members[at];
         if *request_pending {
             // A member may disconnect while its request is pending, without leaving the group.
             if chance < 50 {
-                conn.take().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
-                self.members.swap_remove(at);
+                self.members.swap_remove(at).disconnect();
             }
             return;
         }
@@ -243,7 +294,7 @@ impl MisbehavingMembers {
                 (COMMIT_VERSION, RawMember { generation, ..consumer.clone() }.commit(topic_partition, self.offset))
             }
         };
-        self.send(at, coordinator, version, &body, cx);
+        self.members[at].send(coordinator, version, &body, process, requests);
     }
 
     fn handle_member_response(&mut self, number: u64, response: &ResponseBody) {
@@ -269,99 +320,5 @@ impl MisbehavingMembers {
             }
             _ => {}
         }
-    }
-}
-
-impl Program for MisbehavingMembers {
-    fn label(&self) -> String {
-        "misbehaving members".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _incarnation: u64) -> Config {
-        self.connections.reset();
-        self.members.clear();
-        self.config.clone()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.draining {
-            return;
-        }
-        self.add_members();
-        if self.coordinator.is_none() || self.rng.per_mille(20) {
-            let node = self.any_broker();
-            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-            self.connections.send(
-                conn,
-                FIND_VERSION,
-                &find_coordinator(&self.group),
-                Purpose::Coordinator,
-                &mut cx.net_effects,
-            );
-        }
-        if !self.is_stubborn && self.rng.per_mille(200) {
-            // A former coordinator may not know yet that it was replaced.
-            let node = self.any_broker();
-            let body = offset_fetch(&self.group);
-            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-            self.connections.send(conn, FETCH_VERSION, &body, Purpose::Offsets, &mut cx.net_effects);
-        }
-        match self.coordinator {
-            Some(coordinator) if self.is_stubborn => self.send_habitual_request(coordinator, cx),
-            Some(coordinator) => self.send_random_request(coordinator, cx),
-            None => {}
-        }
-        cx.wake = Some(cx.now + self.rng.between(1, self.spec.pause));
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        let gone = match &input {
-            Input::Disconnected { conn } => Some(*conn),
-            _ => None,
-        };
-        for member in self.members.iter_mut().filter(|member| gone.is_some() && member.conn == gone) {
-            (member.conn, member.request_pending) = (None, false);
-            if self.is_stubborn {
-                self.coordinator = None;
-            }
-        }
-        for (purpose, body) in self.connections.handle(input, &mut cx.net_effects) {
-            match (purpose, body) {
-                (Purpose::Coordinator, ResponseBody::FindCoordinator(response)) => {
-                    self.coordinator = coordinator(&response)
-                }
-                (Purpose::Member(number), response) => self.handle_member_response(number, &response),
-                (Purpose::Offsets, _) => {}
-                (purpose, response) => panic!("unexpected response to a request for {purpose:?}: {response:?}"),
-            }
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("a raw program has no Kafka client that could complete {call:?}");
-    }
-
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.draining
-    }
-
-    fn waiting_for(&self) -> String {
-        "nothing".to_owned()
     }
 }

@@ -121,11 +121,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     let config = client_config(scenario, "operator", &mut rng);
     programs.push(Box::new(operator::Operator::new(config, rng, scenario.older.then_some(scenario.versions().1))));
     if scenario.inquiries > 0 {
-        let mut rng = Rng::stream(scenario.seed, &[streams::RARE_REQUESTS, 1]);
-        let config = client_config(scenario, "inquirer", &mut rng);
-        let floods = Rng::stream(scenario.seed, &[streams::RARE_REQUESTS, 2]);
-        let program = rare_requests::RareRequests::new(scenario.inquiries, scenario.brokers, config, (rng, floods));
-        programs.push(Box::new(program));
+        programs.push(rare_requests::workload(scenario));
     }
     if let Some(spec) = &scenario.changes {
         let mut rng = Rng::stream(scenario.seed, &[streams::CHANGES, 1]);
@@ -134,9 +130,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     }
     programs.extend(scenario.table.iter().flat_map(|spec| compacted_topic_clients(scenario, spec)));
     for (nth, spec) in (1..).zip(&scenario.raw) {
-        let mut rng = Rng::stream(scenario.seed, &[streams::RAW, nth]);
-        let config = client_config(scenario, "raw", &mut rng);
-        programs.push(Box::new(raw_producer::RawProducer::new(spec.clone(), scenario.brokers, config, rng)));
+        programs.push(raw_producer::workload(scenario, spec, nth));
     }
     for (group, spec) in (0..).zip(&scenario.groups) {
         programs.extend(group_clients(scenario, group, spec, mutants));
@@ -185,16 +179,10 @@ fn group_clients(scenario: &Scenario, group: u32, spec: &GroupSpec, mutants: Mut
     if spec.strays > 0 {
         let mut rng = Rng::stream(scenario.seed, &[streams::GROUPS, group.into(), MISBEHAVING_MEMBERS]);
         let config = client_config(scenario, "strays", &mut rng);
-        programs.push(Box::new(misbehaving_members::MisbehavingMembers::new(scenario, group, config, rng)));
+        programs.push(misbehaving_members::workload(scenario, group, config, rng));
         let mut rng = Rng::stream(scenario.seed, &[streams::GROUPS, group.into(), STATIC_MEMBER_FENCING]);
         let config = client_config(scenario, "twins", &mut rng);
-        programs.push(Box::new(static_member_fencing::StaticMemberFencing::new(
-            spec.clone(),
-            group,
-            scenario.brokers,
-            config,
-            rng,
-        )));
+        programs.push(static_member_fencing::workload(scenario, group, config, rng));
     }
     programs
 }
@@ -297,7 +285,7 @@ pub(crate) fn model_checker(scenario: &Scenario, requests: u32) -> Box<dyn Progr
 pub(crate) fn stalled_rebalance(scenario: &Scenario, check: usize) -> Box<dyn Program> {
     let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, check as u64, 5]);
     let config = client_config(scenario, "newcomer", &mut rng);
-    Box::new(stalled_rebalance::StalledRebalance::new(scenario.brokers, config, rng))
+    stalled_rebalance::workload(scenario.brokers, config, rng)
 }
 
 /// Creates the consumer of the long-poll liveness check. Its fetches wait for up to `wait` microseconds.

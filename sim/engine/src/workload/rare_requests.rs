@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{CallId, Config, Effect, Failure, Input, Outcome};
 use tidelog_protocol::kafka::messages::{
     ApiVersionsRequest, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, DescribeClusterRequest,
     DescribeConfigsRequest, DescribeConfigsResource, DescribeQuorumPartition, DescribeQuorumRequest,
@@ -16,8 +15,10 @@ use tidelog_protocol::kafka::{RequestBody, ResponseBody, SUPPORTED};
 use tidelog_protocol::limits::CONNECTION_REQUESTS_MAX;
 use tidelog_protocol::rng::Rng;
 
-use super::raw_connections::RawConnections;
-use crate::workload::program::{Program, WorkloadContext};
+use super::process::{InFlight, Process, Workload};
+use super::program::client_config;
+use crate::random::streams;
+use crate::scenario::Scenario;
 
 /// Config resource types.
 const TOPIC: i8 = 2;
@@ -32,16 +33,15 @@ const FLOODS_PER_MILLE: u64 = 40;
 /// More requests than a broker reads from one connection while the first is pending.
 const FLOOD_REQUESTS: usize = CONNECTION_REQUESTS_MAX + 50;
 
-#[derive(Debug)]
-pub(super) struct RareRequests {
+type Requests = InFlight<(), Option<ResponseBody>>;
+
+struct RareRequests {
     /// The mean time between two requests, in microseconds.
     pause: u64,
     brokers: u32,
-    config: Config,
     rng: Rng,
     /// The random stream that triggers floods, if the run has them.
     floods: Option<Rng>,
-    connections: RawConnections<()>,
     /// The leader of each partition, and its epoch.
     leaders: BTreeMap<(String, i32), (i32, i32)>,
     cluster_id: Option<String>,
@@ -49,20 +49,64 @@ pub(super) struct RareRequests {
     cursor: Option<PartitionCursor>,
 }
 
+/// Creates the client. It runs until the end, so that it also gets responses when all brokers have current metadata.
+pub(super) fn workload(scenario: &Scenario) -> Box<Workload> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::RARE_REQUESTS, 1]);
+    let config = client_config(scenario, "inquirer", &mut rng);
+    let mut floods = Rng::stream(scenario.seed, &[streams::RARE_REQUESTS, 2]);
+    let client = RareRequests {
+        pause: scenario.inquiries,
+        brokers: scenario.brokers,
+        rng,
+        floods: floods.per_mille(FLOODING_RUNS_PER_MILLE).then_some(floods),
+        leaders: BTreeMap::new(),
+        cluster_id: None,
+        cursor: None,
+    };
+    Workload::new("admin client", config, client, RareRequests::run).in_background().with_turns(scenario.inquiries)
+}
+
 impl RareRequests {
-    pub(super) fn new(pause: u64, brokers: u32, config: Config, (rng, mut floods): (Rng, Rng)) -> Self {
-        let floods = floods.per_mille(FLOODING_RUNS_PER_MILLE).then_some(floods);
-        Self {
-            pause,
-            brokers,
-            config,
-            rng,
-            floods,
-            connections: RawConnections::new(),
-            leaders: BTreeMap::new(),
-            cluster_id: None,
-            cursor: None,
+    async fn run(&mut self, process: Process) {
+        let mut requests = Requests::new();
+        loop {
+            let (node, body) = self.next_request(&process.shared(|shared| shared.partitions()));
+            let version = self.draw_version(&body);
+            requests.push((), process.connection_to(node).request(version, &body));
+            self.flood(&process, &mut requests);
+            let mut pause = process.rest(self.rng.between(self.pause / 2, self.pause * 3 / 2));
+            while let Some(((), response)) = requests.next_before(&mut pause).await {
+                if let Some(response) = response {
+                    process.shared(|shared| shared.count_work("rare_request_answered", 1));
+                    self.on_response(response);
+                }
+            }
         }
+    }
+
+    fn on_response(&mut self, response: ResponseBody) {
+        match response {
+            ResponseBody::DescribeTopicPartitions(page) => self.cursor = page.next_cursor,
+            ResponseBody::Metadata(metadata) => {
+                self.cluster_id = metadata.cluster_id;
+                for topic in metadata.topics {
+                    let Some(name) = topic.name else { continue };
+                    for partition in topic.partitions {
+                        let leader = (partition.leader_id, partition.leader_epoch);
+                        self.leaders.insert((name.clone(), partition.partition_index), leader);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn draw_version(&mut self, body: &RequestBody) -> i16 {
+        let (low, high) = served(body);
+        let expects_broker =
+            matches!(body, RequestBody::ApiVersions(it) if it.cluster_id.is_some() || it.node_id != -1);
+        let low = if expects_broker { high } else { low };
+        self.rng.between(low as u64, high as u64) as i16
     }
 
     /// Draws the next request and the broker to send it to.
@@ -96,7 +140,7 @@ impl RareRequests {
 
     /// Sometimes sends a leader a request that it must confirm with its followers, followed by enough requests to make
     /// it pause reading the connection.
-    fn flood(&mut self, out: &mut Vec<Effect>) {
+    fn flood(&mut self, process: &Process, requests: &mut Requests) {
         let leaders: Vec<_> = self.leaders.iter().filter(|(_, leader)| leader.0 > 0).collect();
         let Some(floods) = self.floods.as_mut().filter(|_| !leaders.is_empty()) else { return };
         if !floods.per_mille(FLOODS_PER_MILLE) {
@@ -107,10 +151,12 @@ impl RareRequests {
             OffsetForLeaderPartition { partition: *partition, current_leader_epoch: -1, leader_epoch: *leader_epoch };
         let topics = vec![OffsetForLeaderTopic { topic: topic.clone(), partitions: vec![wanted] }];
         let first = RequestBody::from(OffsetForLeaderEpochRequest { replica_id: -1, topics });
-        let conn = self.connections.get_or_open(*leader, out);
-        self.connections.send(conn, served(&first).1, &first, (), out);
+        let connection = process.connection_to(*leader);
+        requests.push((), connection.request(served(&first).1, &first));
         let then = RequestBody::from(ApiVersionsRequest::default());
-        (0..FLOOD_REQUESTS).for_each(|_| self.connections.send(conn, 0, &then, (), out));
+        for _ in 0..FLOOD_REQUESTS {
+            requests.push((), connection.request(0, &then));
+        }
     }
 
     /// Builds an ApiVersions request that names this broker, another one, another cluster, or only one of the two ids.
@@ -193,75 +239,5 @@ fn quorum() -> DescribeQuorumRequest {
     let partitions = vec![DescribeQuorumPartition { partition_index: 0 }];
     DescribeQuorumRequest {
         topics: vec![DescribeQuorumTopic { topic_name: "__cluster_metadata".to_owned(), partitions }],
-    }
-}
-
-impl Program for RareRequests {
-    fn label(&self) -> String {
-        "admin client".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _incarnation: u64) -> Config {
-        self.connections.reset();
-        self.config.clone()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        let (node, body) = self.next_request(&cx.shared.partitions());
-        let (low, high) = served(&body);
-        let expects_broker =
-            matches!(&body, RequestBody::ApiVersions(it) if it.cluster_id.is_some() || it.node_id != -1);
-        let low = if expects_broker { high } else { low };
-        let version = self.rng.between(low as u64, high as u64) as i16;
-        let out: &mut Vec<Effect> = &mut cx.net_effects;
-        let conn = self.connections.get_or_open(node, out);
-        self.connections.send(conn, version, &body, (), out);
-        self.flood(out);
-        cx.wake = Some(cx.now + self.rng.between(self.pause / 2, self.pause * 3 / 2));
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for ((), body) in self.connections.handle(input, &mut cx.net_effects) {
-            cx.shared.count_work("rare_request_answered", 1);
-            if let ResponseBody::DescribeTopicPartitions(page) = &body {
-                self.cursor.clone_from(&page.next_cursor);
-            }
-            let ResponseBody::Metadata(metadata) = body else { continue };
-            self.cluster_id = metadata.cluster_id;
-            for topic in metadata.topics {
-                let Some(name) = topic.name else { continue };
-                for partition in topic.partitions {
-                    let leader = (partition.leader_id, partition.leader_epoch);
-                    self.leaders.insert((name.clone(), partition.partition_index), leader);
-                }
-            }
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("a raw program has no Kafka client that could complete {call:?}");
-    }
-
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        // The workload runs until the end, so that it also gets responses when all brokers have current metadata.
-        true
-    }
-
-    fn waiting_for(&self) -> String {
-        "responses to rare requests".to_owned()
     }
 }

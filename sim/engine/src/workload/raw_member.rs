@@ -13,6 +13,7 @@ use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 pub(super) const JOIN_VERSION: i16 = 9;
 pub(super) const COMMIT_VERSION: i16 = 9;
 pub(super) const FETCH_VERSION: i16 = 9;
+pub(super) const FIND_VERSION: i16 = 6;
 /// Up to this version, JoinGroup admits a member without first returning `MEMBER_ID_REQUIRED` (KIP-394).
 pub(super) const JOIN_WITHOUT_ID_VERSION: i16 = 3;
 

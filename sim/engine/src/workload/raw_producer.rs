@@ -11,16 +11,16 @@ mod writer;
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{CallId, Config, Effect, Failure, Input, Outcome};
 use tidelog_protocol::kafka::messages::{
-    InitProducerIdRequest, MetadataRequest, PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+    InitProducerIdRequest, MetadataRequest, MetadataResponse, PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
 use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
-use crate::scenario::RawSpec;
-use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::RawConnections;
+use crate::random::streams;
+use crate::scenario::{RawSpec, Scenario};
+use crate::workload::process::{Connection, InFlight, Process, Workload};
+use crate::workload::program::{WorkloadContext, client_config};
 use writer::{BatchKey, BatchStore, PartitionName, Writer};
 
 /// The API versions of Metadata and InitProducerId. The latter lets a producer send its current id and epoch (KIP-360).
@@ -30,21 +30,13 @@ const PRODUCER_ID_VERSION: i16 = 4;
 const INVALID_ACKS_FROM: u64 = 990;
 const CONNECTIONS_MAX: usize = 6;
 
-/// The purpose of a request.
-#[derive(Debug)]
-enum Purpose {
-    Leaders,
-    ProducerId,
-    Batches(Vec<BatchKey>),
-}
+/// The requests without a response, each with the batches that it carries.
+type Requests = InFlight<Vec<BatchKey>, Option<ResponseBody>>;
 
-#[derive(Debug)]
-pub(super) struct RawProducer {
+struct RawProducer {
     spec: RawSpec,
     brokers: u32,
-    config: Config,
     rng: Rng,
-    connections: RawConnections<Purpose>,
     /// Producer ids that are allocated but not yet used.
     ids: Vec<i64>,
     leaders: BTreeMap<PartitionName, i32>,
@@ -52,23 +44,42 @@ pub(super) struct RawProducer {
     /// Idle writers, which may resume later.
     retired: Vec<Writer>,
     store: BatchStore,
-    draining: bool,
+}
+
+/// Creates the `nth` raw producer, counting from 1.
+pub(super) fn workload(scenario: &Scenario, spec: &RawSpec, nth: u64) -> Box<Workload> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::RAW, nth]);
+    let config = client_config(scenario, "raw", &mut rng);
+    let producer = RawProducer {
+        spec: spec.clone(),
+        brokers: scenario.brokers,
+        rng,
+        ids: Vec::new(),
+        leaders: BTreeMap::new(),
+        writers: Vec::new(),
+        retired: Vec::new(),
+        store: BatchStore::default(),
+    };
+    Workload::new("raw producer", config, producer, RawProducer::run).until_drained().with_turns(spec.pause)
 }
 
 impl RawProducer {
-    pub(super) fn new(spec: RawSpec, brokers: u32, config: Config, rng: Rng) -> Self {
-        Self {
-            spec,
-            brokers,
-            config,
-            rng,
-            connections: RawConnections::new(),
-            ids: Vec::new(),
-            leaders: BTreeMap::new(),
-            writers: Vec::new(),
-            retired: Vec::new(),
-            store: BatchStore::default(),
-            draining: false,
+    async fn run(&mut self, process: Process) {
+        process.waits_for("responses to its requests");
+        let mut requests = Requests::new();
+        while !process.is_draining() {
+            self.refresh_ids_and_leaders(&process, &mut requests);
+            self.rotate_writers(&process.shared(|shared| shared.partitions()));
+            if !self.writers.is_empty() && !self.leaders.is_empty() {
+                self.send_batches(&process, &mut requests);
+            }
+            let mut pause = process.rest(self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
+            while let Some((batches, response)) = requests.next_before(&mut pause).await {
+                self.on_response(&process, &batches, response);
+            }
+        }
+        while let Some((batches, response)) = requests.next().await {
+            self.on_response(&process, &batches, response);
         }
     }
 
@@ -77,26 +88,24 @@ impl RawProducer {
     }
 
     /// Requests producer ids and metadata when they are needed, and sometimes when they are not.
-    fn refresh_ids_and_leaders(&mut self, out: &mut Vec<Effect>) {
+    fn refresh_ids_and_leaders(&mut self, process: &Process, requests: &mut Requests) {
         if self.ids.len() < 2 || self.rng.per_mille(20) {
             let current =
                 self.rng.pick(&self.writers).filter(|_| self.ids.len() == 1).map(|writer| (writer.id, writer.epoch));
             let (producer_id, producer_epoch) = current.unwrap_or((-1, -1));
             let body = InitProducerIdRequest { producer_id, producer_epoch, ..InitProducerIdRequest::default() };
-            let node = self.any_broker();
-            let conn = self.connections.get_or_open(node, out);
-            self.connections.send(conn, PRODUCER_ID_VERSION, &body.into(), Purpose::ProducerId, out);
+            let connection = process.connection_to(self.any_broker());
+            requests.push(Vec::new(), connection.request(PRODUCER_ID_VERSION, &body.into()));
         }
         if self.leaders.is_empty() || self.rng.per_mille(150) {
             let body = MetadataRequest { topics: None, ..MetadataRequest::default() };
-            let node = self.any_broker();
-            let conn = self.connections.get_or_open(node, out);
-            self.connections.send(conn, METADATA_VERSION, &body.into(), Purpose::Leaders, out);
+            let connection = process.connection_to(self.any_broker());
+            requests.push(Vec::new(), connection.request(METADATA_VERSION, &body.into()));
         }
     }
 
     /// Fills up the active writers with new or idle ones, and sometimes retires one.
-    fn rotate_writers(&mut self, cx: &WorkloadContext<'_>) {
+    fn rotate_writers(&mut self, partitions: &[PartitionName]) {
         while self.writers.len() < self.spec.writers as usize {
             if !self.retired.is_empty() && self.rng.per_mille(600) {
                 let at = self.rng.below(self.retired.len() as u64) as usize;
@@ -105,8 +114,7 @@ impl RawProducer {
                 self.writers.push(writer);
                 continue;
             }
-            let partitions = cx.shared.partitions();
-            let (Some(topic_partition), Some(id)) = (self.rng.pick(&partitions).cloned(), self.ids.pop()) else {
+            let (Some(topic_partition), Some(id)) = (self.rng.pick(partitions).cloned(), self.ids.pop()) else {
                 return;
             };
             self.writers.push(Writer::new(topic_partition, id));
@@ -116,8 +124,7 @@ impl RawProducer {
             let writer = self.writers.swap_remove(at);
             // Real producers use one id for several partitions.
             if self.rng.per_mille(300) {
-                let partitions = cx.shared.partitions();
-                let topic_partition = self.rng.pick(&partitions).cloned();
+                let topic_partition = self.rng.pick(partitions).cloned();
                 self.retired.extend(topic_partition.map(|topic_partition| Writer::new(topic_partition, writer.id)));
             }
             self.retired.push(writer);
@@ -125,7 +132,7 @@ impl RawProducer {
     }
 
     /// Sends the next batches of one or two writers. Batches for the same broker may share requests.
-    fn send_batches(&mut self, cx: &mut WorkloadContext<'_>) {
+    fn send_batches(&mut self, process: &Process, requests: &mut Requests) {
         let mut rounds: Vec<(i32, bool, Vec<BatchKey>)> = Vec::new();
         let first = self.rng.below(self.writers.len().max(1) as u64) as usize;
         let both = usize::from(self.rng.per_mille(400));
@@ -133,40 +140,36 @@ impl RawProducer {
             let at = at % self.writers.len();
             let topic_partition = self.writers[at].topic_partition.clone();
             let leader = self.leaders.get(&topic_partition).copied().filter(|_| !self.rng.per_mille(30));
-            let node = leader.unwrap_or_else(|| self.rng.between(1, u64::from(self.brokers)) as i32);
-            let sends = self.writers[at].next_sends(&mut self.store, &mut self.rng, cx);
+            let node = leader.unwrap_or_else(|| self.any_broker());
+            let sends = process.with(|cx| self.writers[at].next_sends(&mut self.store, &mut self.rng, cx));
             rounds.push((node, sends.new_connection, sends.batches));
         }
-        let mut out = std::mem::take(&mut cx.net_effects);
         if let [(one, _, first), (other, _, second)] = rounds.as_mut_slice()
             && one == other
             && self.rng.per_mille(700)
         {
+            let first = std::mem::take(first);
             let second = std::mem::take(second);
-            let (node, first) = (*one, std::mem::take(first));
-            let conn = self.connections.get_or_open(node, &mut out);
+            let connection = process.connection_to(*one);
             for at in 0..first.len().max(second.len()) {
                 let both = first.get(at).into_iter().chain(second.get(at)).cloned().collect();
-                self.send(conn, both, &mut out);
+                self.send(&connection, both, requests);
             }
         }
         for (node, new_connection, batches) in rounds {
-            let mut conn = self.connections.get_or_open(node, &mut out);
+            let mut connection = process.connection_to(node);
             if new_connection && !batches.is_empty() {
                 if self.rng.per_mille(500) {
-                    self.connections.close(conn, &mut out);
+                    connection.close();
                 }
-                conn = self.connections.open(node, &mut out);
+                connection = process.connect(node);
             }
-            batches.into_iter().for_each(|batch| self.send(conn, vec![batch], &mut out));
+            batches.into_iter().for_each(|batch| self.send(&connection, vec![batch], requests));
         }
-        for conn in self.connections.all().iter().rev().skip(CONNECTIONS_MAX) {
-            self.connections.close(*conn, &mut out);
-        }
-        cx.net_effects = out;
+        process.connections().iter().rev().skip(CONNECTIONS_MAX).for_each(Connection::close);
     }
 
-    fn send(&mut self, conn: u64, batches: Vec<BatchKey>, out: &mut Vec<Effect>) {
+    fn send(&mut self, connection: &Connection, batches: Vec<BatchKey>, requests: &mut Requests) {
         let mut topic_data: Vec<TopicProduceData> = Vec::new();
         for key in &batches {
             let Some(bytes) = self.store.bytes(key) else { continue };
@@ -189,10 +192,29 @@ impl RawProducer {
         let timeout_ms = self.rng.between(500, 5_000) as i32;
         let version = self.rng.between(3, 11) as i16;
         let body = ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data };
-        self.connections.send(conn, version, &RequestBody::Produce(body), Purpose::Batches(batches), out);
+        requests.push(batches, connection.request(version, &RequestBody::Produce(body)));
     }
 
-    fn produced(&mut self, batches: Vec<BatchKey>, response: &ProduceResponse, cx: &mut WorkloadContext<'_>) {
+    fn on_response(&mut self, process: &Process, batches: &[BatchKey], response: Option<ResponseBody>) {
+        match response {
+            Some(ResponseBody::Metadata(response)) => self.on_metadata(response),
+            Some(ResponseBody::InitProducerId(it)) if it.error_code == 0 => self.ids.push(it.producer_id),
+            Some(ResponseBody::Produce(response)) => process.with(|cx| self.on_produced(batches, &response, cx)),
+            _ => {}
+        }
+    }
+
+    fn on_metadata(&mut self, response: MetadataResponse) {
+        for topic in response.topics {
+            let Some(name) = topic.name else { continue };
+            for partition in topic.partitions.iter().filter(|partition| partition.leader_id > 0) {
+                self.leaders.insert((name.clone(), partition.partition_index), partition.leader_id);
+            }
+        }
+    }
+
+    fn on_produced(&mut self, batches: &[BatchKey], response: &ProduceResponse, cx: &mut WorkloadContext<'_>) {
+        cx.shared.count_work("raw_produce_answered", 1);
         let responses = response.responses.iter().flat_map(|topic| {
             topic.partition_responses.iter().map(move |result| ((topic.name.clone(), result.index), result))
         });
@@ -209,86 +231,5 @@ impl RawProducer {
                 self.leaders.clear();
             }
         }
-    }
-}
-
-impl Program for RawProducer {
-    fn label(&self) -> String {
-        "raw producer".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _incarnation: u64) -> Config {
-        self.connections.reset();
-        self.config.clone()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.draining {
-            return;
-        }
-        let mut out = std::mem::take(&mut cx.net_effects);
-        self.refresh_ids_and_leaders(&mut out);
-        cx.net_effects = out;
-        self.rotate_writers(cx);
-        if !self.writers.is_empty() && !self.leaders.is_empty() {
-            self.send_batches(cx);
-        }
-        cx.wake = Some(cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        let mut out = std::mem::take(&mut cx.net_effects);
-        let responses = self.connections.handle(input, &mut out);
-        cx.net_effects = out;
-        for (purpose, body) in responses {
-            match (purpose, body) {
-                (Purpose::Leaders, ResponseBody::Metadata(response)) => {
-                    for topic in response.topics {
-                        let Some(name) = topic.name else { continue };
-                        for partition in topic.partitions.iter().filter(|partition| partition.leader_id > 0) {
-                            self.leaders.insert((name.clone(), partition.partition_index), partition.leader_id);
-                        }
-                    }
-                }
-                (Purpose::ProducerId, ResponseBody::InitProducerId(response)) => {
-                    if response.error_code == 0 {
-                        self.ids.push(response.producer_id);
-                    }
-                }
-                (Purpose::Batches(batches), ResponseBody::Produce(response)) => {
-                    cx.shared.count_work("raw_produce_answered", 1);
-                    self.produced(batches, &response, cx);
-                }
-                (purpose, body) => panic!("unexpected response to a request for {purpose:?}: {body:?}"),
-            }
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("a raw program has no Kafka client that could complete {call:?}");
-    }
-
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.draining && !self.connections.has_pending()
-    }
-
-    fn waiting_for(&self) -> String {
-        "responses to the raw producer's requests".to_owned()
     }
 }

@@ -4,18 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::kafka::messages::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, MetadataRequest, MetadataResponse,
 };
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
-use super::client_config;
-use super::program::{Program, WorkloadContext};
-use super::raw_connections::RawConnections;
+use super::process::{Connection, InFlight, Process, Workload};
+use super::program::{Program, client_config};
 use crate::machine::host::rack_of;
 use crate::random::streams;
 use crate::scenario::{SECOND, Scenario};
@@ -38,6 +36,7 @@ pub(crate) type Partition = (String, TopicId, i32);
 /// The consumer's side of a session.
 #[derive(Debug, Default)]
 struct Session {
+    /// The number of the connection that carried the last request.
     conn: u64,
     id: i32,
     /// The epoch of the next request.
@@ -58,40 +57,89 @@ struct Route {
     leader_epoch: i32,
 }
 
-#[derive(Debug)]
 struct SessionReader {
     brokers: u32,
     racks: u32,
     has_tight_sessions: bool,
-    config: Config,
     rng: Rng,
-    /// Each request is tagged with its broker.
-    connections: RawConnections<i32>,
+    /// The last connection to each broker, and its number.
+    connections: BTreeMap<i32, (Connection, u64)>,
+    connections_opened: u64,
     routes: Vec<Route>,
     sessions: BTreeMap<i32, Session>,
     positions: BTreeMap<Partition, i64>,
-    is_draining: bool,
 }
 
 /// Creates the consumer, if the brokers of the scenario cache sessions.
 pub(super) fn program(scenario: &Scenario) -> Option<Box<dyn Program>> {
     scenario.variations.fetch_session_slots?;
     let mut rng = Rng::stream(scenario.seed, &[streams::FETCH_SESSIONS]);
-    Some(Box::new(SessionReader {
+    let config = client_config(scenario, CLIENT_ID, &mut rng);
+    let reader = SessionReader {
         brokers: scenario.brokers,
         racks: scenario.variations.scaling.map_or(0, |spec| spec.racks),
         has_tight_sessions: scenario.variations.stubborn_clients,
-        config: client_config(scenario, CLIENT_ID, &mut rng),
         rng,
-        connections: RawConnections::named(CLIENT_ID),
+        connections: BTreeMap::new(),
+        connections_opened: 0,
         routes: Vec::new(),
         sessions: BTreeMap::new(),
         positions: BTreeMap::new(),
-        is_draining: false,
-    }))
+    };
+    let workload = Workload::new("consumer with fetch sessions", config, reader, SessionReader::run);
+    Some(workload.connecting_as(CLIENT_ID, 9092).until_drained().with_turns(PAUSE))
 }
 
 impl SessionReader {
+    async fn run(&mut self, process: Process) {
+        process.waits_for("a response");
+        self.connections.clear();
+        self.sessions.clear();
+        let mut requests = InFlight::new();
+        while !process.is_draining() {
+            let mut pause = process.rest(self.rng.between(1, 2 * PAUSE));
+            let node = self.draw_broker();
+            let (connection, number) = self.connection_to(&process, node);
+            if self.rng.per_mille(10) {
+                connection.close();
+            } else if connection.pending_requests() == 0 {
+                let (version, body) = self.next_request(node, number);
+                requests.push(node, connection.request(version, &body));
+            }
+            while let Some((node, response)) = requests.next_before(&mut pause).await {
+                match response {
+                    Some(ResponseBody::Fetch(response)) => self.on_fetched(node, &response),
+                    Some(ResponseBody::Metadata(response)) => self.on_metadata(&response),
+                    _ => {}
+                }
+            }
+        }
+        process.close_connections();
+    }
+
+    /// Draws a broker, mostly one that leads a partition.
+    fn draw_broker(&mut self) -> i32 {
+        let any = self.rng.between(1, self.brokers.into()) as i32;
+        let leader = self.rng.pick(&self.routes).map_or(any, |route| route.leader);
+        if (1..=self.brokers as i32).contains(&leader) && self.rng.per_mille(800) { leader } else { any }
+    }
+
+    /// Returns an open connection to a broker, and its number.
+    fn connection_to(&mut self, process: &Process, node: i32) -> (Connection, u64) {
+        if self.connections.get(&node).is_none_or(|(connection, _)| !connection.is_open()) {
+            self.connections_opened += 1;
+            self.connections.insert(node, (process.connect(node), self.connections_opened));
+        }
+        self.connections[&node].clone()
+    }
+
+    fn next_request(&mut self, node: i32, conn: u64) -> (i16, RequestBody) {
+        if self.routes.is_empty() || self.rng.per_mille(80) {
+            return (METADATA_VERSION, MetadataRequest { topics: None, ..MetadataRequest::default() }.into());
+        }
+        self.next_fetch(node, conn)
+    }
+
     /// Draws what to read from a broker: mostly the partitions that it leads, or with a rack all of them.
     fn draw_partitions(&mut self, node: i32, session: &Session) -> BTreeMap<Partition, FetchPartition> {
         let mut wanted = BTreeMap::new();
@@ -122,7 +170,8 @@ impl SessionReader {
         wanted
     }
 
-    fn fetch(&mut self, node: i32, conn: u64, cx: &mut WorkloadContext<'_>) {
+    /// Draws the next request of the session with a broker, and its version.
+    fn next_fetch(&mut self, node: i32, conn: u64) -> (i16, RequestBody) {
         let mut session = self.sessions.remove(&node).unwrap_or_default();
         // The consumer sometimes tries to continue a session on a new connection.
         if session.epoch == 0 || self.rng.per_mille(if session.conn == conn { 10 } else { 700 }) {
@@ -164,9 +213,9 @@ impl SessionReader {
             ..FetchRequest::default()
         };
         let version = if session.by_id { FETCH_BY_ID } else { FETCH_BY_NAME };
-        self.connections.send(conn, version, &request.into(), node, &mut cx.net_effects);
         session.partitions = wanted;
         self.sessions.insert(node, session);
+        (version, request.into())
     }
 
     fn on_fetched(&mut self, node: i32, response: &FetchResponse) {
@@ -197,78 +246,5 @@ impl SessionReader {
             })
         });
         self.routes = routes.take(PARTITIONS_MAX).collect();
-    }
-}
-
-impl Program for SessionReader {
-    fn label(&self) -> String {
-        "consumer with fetch sessions".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        Config { client_id: CLIENT_ID.to_owned(), ..self.config.clone() }
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.connections.reset();
-        self.sessions.clear();
-        self.config()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(PAUSE)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_draining {
-            return self.connections.close_all(&mut cx.net_effects);
-        }
-        cx.wake = Some(cx.now + self.rng.between(1, 2 * PAUSE));
-        let any = self.rng.between(1, self.brokers.into()) as i32;
-        let leader = self.rng.pick(&self.routes).map_or(any, |route| route.leader);
-        let node = if (1..=self.brokers as i32).contains(&leader) && self.rng.per_mille(800) { leader } else { any };
-        let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-        if self.rng.per_mille(10) {
-            return self.connections.close(conn, &mut cx.net_effects);
-        }
-        if self.connections.pending_on(conn) > 0 {
-            return;
-        }
-        if self.routes.is_empty() || self.rng.per_mille(80) {
-            let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-            self.connections.send(conn, METADATA_VERSION, &request.into(), node, &mut cx.net_effects);
-        } else {
-            self.fetch(node, conn, cx);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program makes no calls, but {call:?} completed");
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for (node, response) in self.connections.handle(input, &mut cx.net_effects) {
-            match response {
-                ResponseBody::Fetch(response) => self.on_fetched(node, &response),
-                ResponseBody::Metadata(response) => self.on_metadata(&response),
-                _ => {}
-            }
-        }
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.is_draining && !self.connections.has_pending()
-    }
-
-    fn waiting_for(&self) -> String {
-        "a response (consumer with fetch sessions)".to_owned()
     }
 }

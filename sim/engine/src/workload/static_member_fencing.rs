@@ -6,83 +6,121 @@
 //! The workload also fetches the group's offsets from random brokers, including stale coordinators. It does the same
 //! for a standalone consumer, which commits once without joining a group.
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_client::Config;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
-use super::raw_connections::RawConnections;
+use super::process::{InFlight, Process, Workload};
 use super::raw_member::{
-    COMMIT_VERSION, FETCH_VERSION, JOIN_VERSION, RawMember, coordinator, find_coordinator, offset_fetch,
+    COMMIT_VERSION, FETCH_VERSION, FIND_VERSION, JOIN_VERSION, RawMember, coordinator, find_coordinator, offset_fetch,
 };
-use crate::scenario::GroupSpec;
-use crate::workload::program::{Program, WorkloadContext};
+use crate::scenario::{GroupSpec, Scenario};
 
 /// The sender of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Sender {
-    /// No member: the request is FindCoordinator.
-    CoordinatorLookup,
+    /// The current member.
     Member,
     /// The member that was replaced.
     Fenced,
-    /// A client that fetches committed offsets.
-    OffsetFetcher,
     /// The standalone consumer, which commits.
     Standalone,
 }
 
-#[derive(Debug)]
-pub(super) struct StaticMemberFencing {
+type Requests = InFlight<Sender, Option<ResponseBody>>;
+
+struct StaticMemberFencing {
     spec: GroupSpec,
     group: String,
     brokers: u32,
-    config: Config,
     rng: Rng,
-    connections: RawConnections<Sender>,
-    /// The connection on which a member request or a coordinator lookup is pending.
-    pending_conn: Option<u64>,
     coordinator: Option<i32>,
     member: RawMember,
     fenced: Option<RawMember>,
-    /// The standalone consumer, and whether its commit has succeeded.
-    standalone: (RawMember, bool),
+    standalone: RawMember,
+    has_standalone_committed: bool,
     /// The last offset committed. Each commit uses a new offset.
     offset: i64,
-    draining: bool,
+}
+
+/// Creates the members that run beside the scenario's group with index `nth`.
+pub(super) fn workload(scenario: &Scenario, nth: u32, config: Config, rng: Rng) -> Box<Workload> {
+    let spec = &scenario.groups[nth as usize];
+    let group = format!("twins-{nth}");
+    let members = StaticMemberFencing {
+        spec: spec.clone(),
+        member: new_member(spec, &group),
+        group,
+        brokers: scenario.brokers,
+        rng,
+        coordinator: None,
+        fenced: None,
+        standalone: RawMember::new(format!("reader-{nth}"), 0, 0),
+        has_standalone_committed: false,
+        offset: 0,
+    };
+    Workload::new("static members", config, members, StaticMemberFencing::run).until_draining().with_turns(spec.pause)
+}
+
+fn new_member(spec: &GroupSpec, group: &str) -> RawMember {
+    let millis = |micros: u64| (micros / 1_000) as i32;
+    let consumer = RawMember::new(group.to_owned(), millis(spec.session), millis(spec.rebalance));
+    RawMember { instance: Some("twin".to_owned()), ..consumer }
 }
 
 impl StaticMemberFencing {
-    pub(super) fn new(spec: GroupSpec, group: u32, brokers: u32, config: Config, rng: Rng) -> Self {
-        let standalone = (RawMember::new(format!("reader-{group}"), 0, 0), false);
-        let group = format!("twins-{group}");
-        let member = Self::new_member(&spec, &group);
-        Self {
-            spec,
-            group,
-            brokers,
-            config,
-            rng,
-            connections: RawConnections::new(),
-            pending_conn: None,
-            coordinator: None,
-            member,
-            fenced: None,
-            standalone,
-            offset: 0,
-            draining: false,
+    async fn run(&mut self, process: Process) {
+        let mut requests = Requests::new();
+        while !process.is_draining() {
+            let mut pause = process.rest(self.rng.between(1, 2 * self.spec.pause));
+            if self.rng.per_mille(500) {
+                self.commit_or_fetch_offsets(&process, &mut requests);
+            }
+            if requests.tags().all(|sender| *sender == Sender::Standalone) {
+                self.send_member_request(&process, &mut requests);
+            } else if self.rng.per_mille(30) {
+                // Eventually abandon a request that gets no response.
+                process.close_connections();
+                self.coordinator = None;
+            }
+            while let Some((sender, response)) = requests.next_before(&mut pause).await {
+                match response {
+                    Some(ResponseBody::FindCoordinator(response)) => self.coordinator = coordinator(&response),
+                    Some(response) => self.handle_response(sender, &response),
+                    None => {}
+                }
+            }
         }
     }
 
-    fn new_member(spec: &GroupSpec, group: &str) -> RawMember {
-        let millis = |micros: u64| (micros / 1_000) as i32;
-        let consumer = RawMember::new(group.to_owned(), millis(spec.session), millis(spec.rebalance));
-        RawMember { instance: Some("twin".to_owned()), ..consumer }
+    /// Sends any broker the standalone consumer's commit or, once that has succeeded, an OffsetFetch request.
+    fn commit_or_fetch_offsets(&mut self, process: &Process, requests: &mut Requests) {
+        let conn = process.connection_to(self.any_broker());
+        match self.any_partition(process) {
+            Some(topic_partition) if !self.has_standalone_committed => {
+                self.offset += 1;
+                let commit = self.standalone.commit(topic_partition, self.offset);
+                requests.push(Sender::Standalone, conn.request(COMMIT_VERSION, &commit));
+            }
+            _ => {
+                let group = if self.rng.per_mille(500) { &self.standalone.group } else { &self.group };
+                conn.request(FETCH_VERSION, &offset_fetch(group));
+            }
+        }
+    }
+
+    fn send_member_request(&mut self, process: &Process, requests: &mut Requests) {
+        let (node, (sender, version, body)) = match self.coordinator {
+            Some(node) => (node, self.next_member_request(process)),
+            None => (self.any_broker(), (Sender::Member, FIND_VERSION, find_coordinator(&self.group))),
+        };
+        requests.push(sender, process.connection_to(node).request(version, &body));
     }
 
     /// Draws the next request of the current or the replaced member.
-    fn next_member_request(&mut self, cx: &WorkloadContext<'_>) -> (Sender, i16, tidelog_protocol::kafka::RequestBody) {
+    fn next_member_request(&mut self, process: &Process) -> (Sender, i16, RequestBody) {
         self.offset += 1;
-        let topic_partition = self.rng.pick(&cx.shared.partitions()).cloned();
+        let topic_partition = self.any_partition(process);
         let chance = self.rng.below(1_000);
         if let Some((fenced, topic_partition)) = self.fenced.as_ref().zip(topic_partition.clone())
             && chance < 200
@@ -98,133 +136,36 @@ impl StaticMemberFencing {
             }
             member => {
                 self.fenced = Some(member.clone());
-                self.member = Self::new_member(&self.spec, &self.group);
+                self.member = new_member(&self.spec, &self.group);
                 (JOIN_VERSION, self.member.join())
             }
         };
         (Sender::Member, version, body)
     }
 
-    fn handle_member_response(&mut self, sender: Sender, response: &ResponseBody) {
+    fn handle_response(&mut self, sender: Sender, response: &ResponseBody) {
         let error = match sender {
-            Sender::Fenced => self.fenced.as_mut().map(|fenced| fenced.handle_response(response)),
-            Sender::Member | Sender::CoordinatorLookup | Sender::OffsetFetcher | Sender::Standalone => {
-                Some(self.member.handle_response(response))
+            Sender::Member => self.member.handle_response(response),
+            Sender::Fenced => self.fenced.as_mut().expect("a member was replaced").handle_response(response),
+            Sender::Standalone => {
+                self.has_standalone_committed |= self.standalone.handle_response(response) == ErrorCode::None;
+                return;
             }
         };
-        match error {
-            Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => self.coordinator = None,
-            Some(ErrorCode::None) | None => {}
+        match (error, sender) {
+            (ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable, _) => self.coordinator = None,
+            (ErrorCode::None, _) | (_, Sender::Fenced) => {}
             // The member was removed, and rejoins with the same instance id.
-            Some(ErrorCode::UnknownMemberId) if sender == Sender::Member => {
-                self.member = Self::new_member(&self.spec, &self.group);
-            }
-            Some(_) if sender == Sender::Member => self.member.generation = -1,
-            Some(_) => {}
-        }
-    }
-}
-
-impl Program for StaticMemberFencing {
-    fn label(&self) -> String {
-        "static members".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _incarnation: u64) -> Config {
-        self.connections.reset();
-        self.pending_conn = None;
-        self.config.clone()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.draining {
-            return;
-        }
-        cx.wake = Some(cx.now + self.rng.between(1, 2 * self.spec.pause));
-        if self.rng.per_mille(500) {
-            let node = self.rng.between(1, u64::from(self.brokers)) as i32;
-            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-            let topic_partition = self.rng.pick(&cx.shared.partitions()).cloned().filter(|_| !self.standalone.1);
-            let (sender, version, body) = match topic_partition {
-                Some(topic_partition) => {
-                    self.offset += 1;
-                    (Sender::Standalone, COMMIT_VERSION, self.standalone.0.commit(topic_partition, self.offset))
-                }
-                None if self.rng.per_mille(500) => {
-                    (Sender::OffsetFetcher, FETCH_VERSION, offset_fetch(&self.standalone.0.group))
-                }
-                None => (Sender::OffsetFetcher, FETCH_VERSION, offset_fetch(&self.group)),
-            };
-            self.connections.send(conn, version, &body, sender, &mut cx.net_effects);
-        }
-        if self.pending_conn.is_some() {
-            // Eventually abandon a request that gets no response.
-            if self.rng.per_mille(30) {
-                self.connections.all().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
-                (self.coordinator, self.pending_conn) = (None, None);
-            }
-            return;
-        }
-        let (node, (sender, version, body)) = match self.coordinator {
-            Some(node) => (node, self.next_member_request(cx)),
-            None => {
-                let node = self.rng.between(1, u64::from(self.brokers)) as i32;
-                (node, (Sender::CoordinatorLookup, 6, find_coordinator(&self.group)))
-            }
-        };
-        let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-        self.connections.send(conn, version, &body, sender, &mut cx.net_effects);
-        self.pending_conn = Some(conn);
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        self.pending_conn = self
-            .pending_conn
-            .filter(|pending_conn| !matches!(input, Input::Disconnected { conn } if conn == *pending_conn));
-        for (sender, body) in self.connections.handle(input, &mut cx.net_effects) {
-            match sender {
-                Sender::OffsetFetcher => continue,
-                Sender::Standalone => {
-                    self.standalone.1 |= self.standalone.0.handle_response(&body) == ErrorCode::None;
-                    continue;
-                }
-                Sender::CoordinatorLookup | Sender::Member | Sender::Fenced => {}
-            }
-            self.pending_conn = None;
-            match (sender, body) {
-                (Sender::CoordinatorLookup, ResponseBody::FindCoordinator(response)) => {
-                    self.coordinator = coordinator(&response)
-                }
-                (sender, response) => self.handle_member_response(sender, &response),
-            }
+            (ErrorCode::UnknownMemberId, _) => self.member = new_member(&self.spec, &self.group),
+            _ => self.member.generation = -1,
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("a raw program has no Kafka client that could complete {call:?}");
+    fn any_broker(&mut self) -> i32 {
+        self.rng.between(1, u64::from(self.brokers)) as i32
     }
 
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.draining
-    }
-
-    fn waiting_for(&self) -> String {
-        "nothing".to_owned()
+    fn any_partition(&mut self, process: &Process) -> Option<(String, i32)> {
+        self.rng.pick(&process.shared(|shared| shared.partitions())).cloned()
     }
 }
