@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 use tidelog_client::Config;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
@@ -122,7 +123,8 @@ pub(super) fn stubborn(scenario: &Scenario) -> Option<Box<dyn Program>> {
     }
     let consumers = MisbehavingConsumers::new(scenario, 0, Rng::stream(scenario.seed, &[streams::TIMERS, 3]));
     let described = vec![STUBBORN_GROUP.to_owned()];
-    let stubborn = MisbehavingConsumers { group: STUBBORN_GROUP, is_stubborn: true, described, members_max: 2, ..consumers };
+    let stubborn =
+        MisbehavingConsumers { group: STUBBORN_GROUP, is_stubborn: true, described, members_max: 2, ..consumers };
     Some(stubborn.into_workload())
 }
 
@@ -237,7 +239,9 @@ impl MisbehavingConsumers {
         let epoch = member.heartbeat.member_epoch;
         // With its current epoch, a member may commit any partition.
         if epoch > 3 && self.rng.per_mille(150) {
-            let Some(partition) = self.rng.pick(&process.shared(|shared| shared.partitions())).cloned() else { return true };
+            let Some(partition) = self.rng.pick(&process.shared(|shared| shared.partitions())).cloned() else {
+                return true;
+            };
             let mut committer = RawMember::new(self.group.to_owned(), 0, 0);
             committer.id.clone_from(&member.heartbeat.member_id);
             committer.generation = epoch - self.rng.between(1, 3) as i32;

@@ -161,7 +161,9 @@ impl MisbehavingMembers {
                 process.connection_to(self.any_broker()).request(FETCH_VERSION, &offset_fetch(&self.group));
             }
             match self.coordinator {
-                Some(coordinator) if self.is_stubborn => self.send_habitual_request(coordinator, &process, &mut requests),
+                Some(coordinator) if self.is_stubborn => {
+                    self.send_habitual_request(coordinator, &process, &mut requests)
+                }
                 Some(coordinator) => self.send_random_request(coordinator, &process, &mut requests),
                 None => {}
             }
@@ -182,7 +184,9 @@ impl MisbehavingMembers {
             };
             match exchange {
                 Some((Some(number), Some(response))) => self.handle_member_response(number, &response),
-                Some((None, Some(ResponseBody::FindCoordinator(response)))) => self.coordinator = coordinator(&response),
+                Some((None, Some(ResponseBody::FindCoordinator(response)))) => {
+                    self.coordinator = coordinator(&response)
+                }
                 Some(_) => {}
                 None => return,
             }

@@ -12,7 +12,8 @@ mod writer;
 use std::collections::BTreeMap;
 
 use tidelog_protocol::kafka::messages::{
-    InitProducerIdRequest, MetadataRequest, MetadataResponse, PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+    InitProducerIdRequest, MetadataRequest, MetadataResponse, PartitionProduceData, ProduceRequest, ProduceResponse,
+    TopicProduceData,
 };
 use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;

@@ -28,6 +28,7 @@ use crate::scenario::{Scenario, TransactionSpec};
 use crate::workload::program::{Program, client_config};
 use crate::workload::topic_names::{ACCOUNTS, LEDGER, OUTPUT};
 pub(crate) use abandoned::ABANDONED_TIMEOUT;
+use instance::Instance;
 pub(crate) use raw::VERIFICATION_DELAY_MAX;
 
 const INPUT: &str = "txn-input";
@@ -74,40 +75,40 @@ fn client(scenario: &Scenario, name: &str, nth: u64) -> (Config, Rng) {
 /// Creates the clients that run during the fault phase.
 pub(super) fn programs(scenario: &Scenario, spec: TransactionSpec) -> Vec<Box<dyn Program>> {
     let mut programs: Vec<Box<dyn Program>> = vec![
-        Box::new(admin::Admin::new(spec, scenario, client(scenario, "txn-admin", 0))),
-        Box::new(reader::Reader::new(spec, client(scenario, "txn-reader", 1))),
-        Box::new(monitor::Monitor::new(scenario, &spec, client(scenario, "txn-monitor", 2))),
+        admin::workload(spec, scenario, client(scenario, "txn-admin", 0)),
+        reader::workload(spec, client(scenario, "txn-reader", 1)),
+        monitor::workload(scenario, &spec, client(scenario, "txn-monitor", 2)),
     ];
     if spec.raw {
-        programs.push(Box::new(raw::RawTransactions::new(scenario, spec, client(scenario, "txn-raw", 3))));
+        programs.push(raw::workload(scenario, spec, client(scenario, "txn-raw", 3)));
     }
     for nth in 0..spec.instances {
         for (owner, ids) in (0..).zip(TRANSFER_IDS.into_iter().zip(COPY_IDS)) {
             let stream = 10 + 4 * u64::from(nth) + 2 * owner;
             if spec.transfers {
-                let (application, client) = (transfer::Transfer::new(owner), client(scenario, "transfer", stream));
-                programs.push(Box::new(instance::Instance::new(application, (ids.0, nth), scenario, client)));
+                let run = async move |instance: &mut Instance<'_>| transfer::run(instance, owner).await;
+                programs.push(instance::workload((ids.0, nth), scenario, client(scenario, "transfer", stream), run));
             }
             if spec.copies {
-                let application = copy::CopyLoop::new(scenario, 2 * nth + owner as u32);
-                let client = client(scenario, "copy", stream + 1);
-                programs.push(Box::new(instance::Instance::new(application, (ids.1, nth), scenario, client)));
+                let copy_loop = copy::CopyLoop::new(scenario, 2 * nth + owner as u32);
+                let run = async move |instance: &mut Instance<'_>| copy_loop.run(instance).await;
+                programs.push(instance::workload((ids.1, nth), scenario, client(scenario, "copy", stream + 1), run));
             }
         }
     }
     if spec.mixed_commits {
-        programs.push(Box::new(mixed_commits::MixedCommits::new(client(scenario, "txn-mixed", 4))));
+        programs.push(mixed_commits::workload(client(scenario, "txn-mixed", 4)));
     }
     programs
 }
 
 /// Creates a producer that opens a transaction with a record and an offset, and never ends it.
 pub(crate) fn abandoning_producer(scenario: &Scenario) -> Box<dyn Program> {
-    Box::new(abandoned::AbandoningProducer::new(client(scenario, "txn-abandoned", ABANDONED_STREAM)))
+    abandoned::workload(client(scenario, "txn-abandoned", ABANDONED_STREAM))
 }
 
 /// Creates the consumer that reads the transactional topics and the copy loop's offsets at the end of a run.
 pub(crate) fn final_reader(scenario: &Scenario, has_grown: bool) -> Option<Box<dyn Program>> {
     let (config, _) = client(scenario, "txn-final-reader", FINAL_READER_STREAM);
-    Some(Box::new(reader::FinalReader::new(scenario.variations.transactions?, has_grown, config)))
+    Some(reader::final_reader(scenario.variations.transactions?, has_grown, config))
 }

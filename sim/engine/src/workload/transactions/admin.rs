@@ -2,7 +2,7 @@
 //! asks for that, and acts as an operator that deletes records and aborts open transactions. In some runs it
 //! changes the ledger, and writes records without a transaction.
 
-use tidelog_client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record};
+use tidelog_client::{Config, Failure, OffsetSpec, Operation, Outcome, Record};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Compression;
@@ -11,7 +11,7 @@ use tidelog_protocol::time::Duration;
 
 use super::{ACCOUNTS, INPUT, LEDGER, OUTPUT, PARTITIONS, RETRY_BACKOFF, SCRATCH};
 use crate::scenario::{Scenario, TransactionSpec};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{CallResult, Process, Workload};
 
 /// The share of turns in which the operator acts.
 const OPERATIONS_PER_MILLE: u64 = 20;
@@ -20,57 +20,103 @@ const CHANGES_PER_MILLE: u64 = 60;
 /// The most input records that may await their acknowledgement.
 const INPUT_PENDING_MAX: usize = 20;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Call {
-    Create,
-    DeleteScratch,
-    Operator,
-    Grow,
-    Input,
-}
-
-#[derive(Debug)]
-pub(super) struct Admin {
+struct Admin {
     spec: TransactionSpec,
     replicas: i16,
     /// The `compression.type` of the topics with plain records, unless it is the default.
     codec: Option<Compression>,
-    config: Config,
     rng: Rng,
-    pending: PendingCalls<Call>,
-    pending_input: usize,
-    /// Whether a call other than a write of input is pending.
-    busy: bool,
     /// The topics that have yet to be created, last first.
     missing: Vec<&'static str>,
-    draining: bool,
+    /// When the admin next writes records, and starts a call unless one is pending.
+    next_turn: u64,
+}
+
+pub(super) fn workload(spec: TransactionSpec, scenario: &Scenario, (mut config, rng): (Config, Rng)) -> Box<Workload> {
+    config.delivery_timeout = Duration::from_secs(5);
+    let topics =
+        [(SCRATCH, spec.raw), (OUTPUT, spec.copies), (INPUT, spec.copies), (ACCOUNTS, spec.transfers), (LEDGER, true)];
+    let admin = Admin {
+        spec,
+        replicas: scenario.brokers.min(3) as i16,
+        codec: Compression::of(scenario.variations.topic_codec).ok().filter(|codec| *codec != Compression::None),
+        rng,
+        missing: topics.into_iter().filter(|(_, used)| *used).map(|(name, _)| name).collect(),
+        next_turn: 0,
+    };
+    Workload::new("transaction admin", config, admin, Admin::run).until_drained()
 }
 
 impl Admin {
-    pub(super) fn new(spec: TransactionSpec, scenario: &Scenario, (mut config, rng): (Config, Rng)) -> Self {
-        config.delivery_timeout = Duration::from_secs(5);
-        let topics = [
-            (SCRATCH, spec.raw),
-            (OUTPUT, spec.copies),
-            (INPUT, spec.copies),
-            (ACCOUNTS, spec.transfers),
-            (LEDGER, true),
-        ];
-        Self {
-            spec,
-            replicas: scenario.brokers.min(3) as i16,
-            codec: Compression::of(scenario.variations.topic_codec).ok().filter(|codec| *codec != Compression::None),
-            config,
-            rng,
-            pending: PendingCalls::default(),
-            pending_input: 0,
-            busy: false,
-            missing: topics.into_iter().filter(|(_, used)| *used).map(|(name, _)| name).collect(),
-            draining: false,
+    async fn run(&mut self, process: Process) {
+        self.next_turn = 0;
+        loop {
+            process.waits_for("a call on the transactional topics");
+            if let Some(name) = self.missing.last().copied() {
+                self.create(&process, name).await;
+            } else if process.is_draining() {
+                return;
+            } else if process.shared(|shared| std::mem::take(&mut shared.transactions.recreation_requested)) {
+                self.missing.push(SCRATCH);
+                process.set_unfinished(true);
+                let _ = self.call(&process, Operation::DeleteTopic { name: SCRATCH.to_owned() }).await;
+            } else if self.spec.topic_changes && self.rng.per_mille(CHANGES_PER_MILLE) {
+                self.change_ledger(&process).await;
+            } else if self.spec.operator && self.rng.per_mille(OPERATIONS_PER_MILLE) {
+                self.operate(&process).await;
+            } else {
+                self.write_if_due(&process);
+            }
+            process.rest_until(self.next_turn).await;
         }
     }
 
-    fn create(&mut self, name: &str) -> Operation {
+    async fn create(&mut self, process: &Process, name: &str) {
+        process.waits_for(format!("the creation of {name}"));
+        process.set_unfinished(true);
+        let creation = self.creation(name);
+        let result = self.call(process, creation).await;
+        if matches!(result, Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) {
+            self.missing.pop();
+        }
+        if self.missing.is_empty() {
+            process.shared(|shared| shared.transactions.has_topics = true);
+            process.set_unfinished(false);
+        }
+    }
+
+    /// Adds a partition to the ledger, or deletes all but its last records.
+    async fn change_ledger(&mut self, process: &Process) {
+        let topic = LEDGER.to_owned();
+        if !process.shared(|shared| shared.transactions.has_grown) && self.rng.per_mille(400) {
+            let result = self.call(process, Operation::CreatePartitions { name: topic, partitions: 2 }).await;
+            if matches!(result, Ok(_) | Err(Failure::Definite { error: ErrorCode::InvalidPartitions, .. })) {
+                process.shared(|shared| shared.transactions.has_grown = true);
+            }
+            return;
+        }
+        let list = Operation::ListOffsets { topic: topic.clone(), partition: 0, at: OffsetSpec::Latest };
+        let Ok(Outcome::Offset { offset: Some(end), .. }) = self.call(process, list).await else { return };
+        // The new log start offset often lies inside a transaction, which may still be open.
+        let before = Some(Offset((end.0 - self.rng.below(12) as i64).max(0)));
+        let _ = self.call(process, Operation::DeleteRecords { topic, partition: 0, before }).await;
+    }
+
+    /// Deletes all records of the ledger, or aborts one of its open transactions.
+    async fn operate(&mut self, process: &Process) {
+        let topic = LEDGER.to_owned();
+        if self.rng.per_mille(300) {
+            let _ = self.call(process, Operation::DeleteRecords { topic, partition: 0, before: None }).await;
+            return;
+        }
+        let describe = Operation::DescribeProducers { topic: topic.clone(), partition: 0 };
+        let Ok(Outcome::Producers { producers }) = self.call(process, describe).await else { return };
+        if let Some(producer) = producers.into_iter().find(|it| it.transaction_start.is_some()) {
+            let _ = self.call(process, Operation::AbortProducerTransaction { topic, partition: 0, producer }).await;
+        }
+    }
+
+    fn creation(&mut self, name: &str) -> Operation {
         let mut configs = vec![("message.timestamp.after.max.ms", i64::MAX.to_string())];
         if name == ACCOUNTS {
             configs.extend([
@@ -98,145 +144,54 @@ impl Admin {
         }
     }
 
-    fn next_call(&mut self, cx: &mut WorkloadContext<'_>) -> Option<(Call, Operation)> {
-        if let Some(name) = self.missing.last().copied() {
-            return Some((Call::Create, self.create(name)));
+    /// Makes a call, and keeps writing records until it completes.
+    async fn call(&mut self, process: &Process, operation: Operation) -> CallResult {
+        let mut call = process.call(operation);
+        loop {
+            self.write_if_due(process);
+            if let Some(result) = process.timeout(self.next_turn - process.time(), &mut call).await {
+                self.next_turn = process.time() + if result.is_ok() { 1 } else { RETRY_BACKOFF };
+                return result;
+            }
         }
-        if self.draining {
-            return None;
-        }
-        if std::mem::take(&mut cx.shared.transactions.recreation_requested) {
-            return Some((Call::DeleteScratch, Operation::DeleteTopic { name: SCRATCH.to_owned() }));
-        }
-        if self.spec.topic_changes && self.rng.per_mille(CHANGES_PER_MILLE) {
-            let topic = LEDGER.to_owned();
-            return Some(match !cx.shared.transactions.has_grown && self.rng.per_mille(400) {
-                true => (Call::Grow, Operation::CreatePartitions { name: topic, partitions: 2 }),
-                false => (Call::Operator, Operation::ListOffsets { topic, partition: 0, at: OffsetSpec::Latest }),
-            });
-        }
-        if !self.spec.operator || !self.rng.per_mille(OPERATIONS_PER_MILLE) {
-            return None;
-        }
-        let (topic, partition) = (LEDGER.to_owned(), 0);
-        let operation = match self.rng.per_mille(300) {
-            true => Operation::DeleteRecords { topic, partition, before: None },
-            false => Operation::DescribeProducers { topic, partition },
-        };
-        Some((Call::Operator, operation))
     }
 
-    fn call(&mut self, (call, operation): (Call, Operation), cx: &mut WorkloadContext<'_>) {
-        self.busy = true;
-        self.pending.begin(call, operation, cx);
-    }
-
-    fn write_input(&mut self, cx: &mut WorkloadContext<'_>) {
-        let record = Record { value: Some("input".into()), ..Record::default() };
-        let partition = Some(self.rng.below(PARTITIONS as u64) as i32);
-        self.pending_input += 1;
-        self.pending.begin(Call::Input, Operation::Produce { topic: INPUT.to_owned(), partition, record }, cx);
+    /// Writes the records of this turn, if it has begun, and sets the time of the next one.
+    fn write_if_due(&mut self, process: &Process) {
+        if process.time() < self.next_turn {
+            return;
+        }
+        if process.is_draining() {
+            self.next_turn = process.time() + self.spec.pause;
+            return;
+        }
+        let can_write = process.shared(|shared| shared.transactions.has_topics) && process.tasks() < INPUT_PENDING_MAX;
+        if can_write && self.spec.copies {
+            let record = Record { value: Some("input".into()), ..Record::default() };
+            write(process, INPUT, self.rng.below(PARTITIONS as u64) as i32, record);
+        }
+        if can_write && self.spec.plain_records && self.rng.per_mille(500) {
+            self.write_plain_record(process);
+        }
+        self.next_turn = process.time() + self.rng.between(1, self.spec.pause);
     }
 
     /// Writes a record without a transaction. Its value is too short for a number, so the checkers ignore it.
-    fn write_plain_record(&mut self, cx: &mut WorkloadContext<'_>) {
+    fn write_plain_record(&mut self, process: &Process) {
         let topic = if self.spec.transfers && self.rng.per_mille(600) { ACCOUNTS } else { LEDGER };
         let padding = vec![b'p'; if self.rng.per_mille(200) { self.rng.below(6_000) as usize } else { 0 }];
         let record = Record {
             key: Some(format!("plain-{}", self.rng.below(4)).into()),
-            value: self.rng.per_mille(750).then(|| format!("{:x}", cx.recorder.value()).into()),
+            value: self.rng.per_mille(750).then(|| format!("{:x}", process.history(|history| history.value())).into()),
             headers: vec![("padding".to_owned(), Some(padding.into()))],
             ..Record::default()
         };
-        self.pending_input += 1;
-        self.pending.begin(Call::Input, Operation::Produce { topic: topic.to_owned(), partition: Some(0), record }, cx);
+        write(process, topic, 0, record);
     }
 }
 
-impl Program for Admin {
-    fn label(&self) -> String {
-        "transaction admin".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        if self.pending.forget().any(|call| call == Call::DeleteScratch) {
-            self.missing.push(SCRATCH);
-        }
-        (self.busy, self.pending_input) = (false, 0);
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !self.busy
-            && let Some(call) = self.next_call(cx)
-        {
-            self.call(call, cx);
-        }
-        if self.draining {
-            return;
-        }
-        let can_write = cx.shared.transactions.has_topics && self.pending_input < INPUT_PENDING_MAX;
-        if can_write && self.spec.copies {
-            self.write_input(cx);
-        }
-        if can_write && self.spec.plain_records && self.rng.per_mille(500) {
-            self.write_plain_record(cx);
-        }
-        cx.wake = Some(cx.now + self.rng.between(1, self.spec.pause));
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        let call = self.pending.end(call);
-        if call == Call::Input {
-            self.pending_input -= 1;
-            return;
-        }
-        self.busy = false;
-        cx.wake = Some(cx.now + if result.is_ok() { 1 } else { RETRY_BACKOFF });
-        match (call, result) {
-            (Call::Create, Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => {
-                self.missing.pop();
-                cx.shared.transactions.has_topics |= self.missing.is_empty();
-            }
-            (Call::DeleteScratch, _) => self.missing.push(SCRATCH),
-            (Call::Grow, Ok(_) | Err(Failure::Definite { error: ErrorCode::InvalidPartitions, .. })) => {
-                cx.shared.transactions.has_grown = true;
-            }
-            // The new log start offset often lies inside a transaction, which may still be open.
-            (Call::Operator, Ok(Outcome::Offset { offset: Some(end), .. })) => {
-                let before = Some(Offset((end.0 - self.rng.below(12) as i64).max(0)));
-                self.call(
-                    (Call::Operator, Operation::DeleteRecords { topic: LEDGER.to_owned(), partition: 0, before }),
-                    cx,
-                );
-            }
-            (Call::Operator, Ok(Outcome::Producers { producers })) => {
-                if let Some(producer) = producers.into_iter().find(|it| it.transaction_start.is_some()) {
-                    let abort =
-                        Operation::AbortProducerTransaction { topic: LEDGER.to_owned(), partition: 0, producer };
-                    self.call((Call::Operator, abort), cx);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.draining && self.pending.is_idle() && self.missing.is_empty()
-    }
-
-    fn waiting_for(&self) -> String {
-        match self.missing.last() {
-            Some(name) => format!("the creation of {name}"),
-            None => format!("the call {:?} on the transactional topics", self.pending.first()),
-        }
-    }
+/// Starts a write, which counts as a task until it completes.
+fn write(process: &Process, topic: &str, partition: i32, record: Record) {
+    let call = process.call(Operation::Produce { topic: topic.to_owned(), partition: Some(partition), record });
+    process.spawn(async move |_| call.await);
 }

@@ -2,6 +2,7 @@
 //! input, and commits the consumer's offsets. After an abort, the consumer goes back to the first of those inputs.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 use tidelog_client::{
     Assignment, Assignor, Consumed, GroupConfig, GroupMetadata, GroupProtocol, OffsetSpec, OffsetToCommit, Operation,
@@ -9,59 +10,96 @@ use tidelog_client::{
 };
 use tidelog_properties::transactions::Content;
 use tidelog_protocol::id::Offset;
-use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
-use super::instance::{Application, Next, Step};
+use super::instance::{Instance, Step, Stop};
 use super::{COPY_GROUP, INPUT, OUTPUT, record};
 use crate::scenario::{ConsumerProtocolSpec, SECOND, Scenario};
-use crate::workload::program::WorkloadContext;
 
 /// The session timeout and the rebalance timeout, in microseconds. A stalled member is often removed before its
 /// transaction times out.
 const SESSION: u64 = 2 * SECOND;
 
-#[derive(Debug, Default)]
 pub(super) struct CopyLoop {
     /// See [`TransactionSpec::rebalances`](crate::TransactionSpec::rebalances).
     rebalances: u64,
-    /// The use of KIP-848, with the member's position in the order of a migration.
-    consumer_protocol: Option<(ConsumerProtocolSpec, u32)>,
-    subscribed: bool,
-    /// Whether the last poll returned no records.
-    lacks_input: bool,
-    /// The records of the last poll, until their transaction begins.
-    input: Vec<Consumed>,
-    /// The membership under which `input` was polled.
-    group: Option<GroupMetadata>,
-    /// The first offset in each partition whose output is not committed.
-    uncommitted: BTreeMap<i32, Offset>,
+    consumer_protocol: Option<ConsumerProtocolSpec>,
+    /// The member's position in the order of a migration to KIP-848.
+    nth: u32,
 }
 
 impl CopyLoop {
     pub(super) fn new(scenario: &Scenario, nth: u32) -> Self {
-        let consumer_protocol = scenario.variations.consumer_protocol.map(|spec| (spec, nth));
-        Self { rebalances: scenario.transaction_spec().rebalances, consumer_protocol, ..Self::default() }
+        let consumer_protocol = scenario.variations.consumer_protocol;
+        Self { rebalances: scenario.transaction_spec().rebalances, consumer_protocol, nth }
     }
 
-    fn transaction(&mut self, group: GroupMetadata, rng: &mut Rng, cx: &mut WorkloadContext<'_>) -> Vec<Step> {
-        let (mut steps, mut offsets) = (Vec::new(), BTreeMap::new());
-        for Consumed { topic, topic_id, partition, offset, .. } in std::mem::take(&mut self.input) {
-            let (value, content) =
-                (cx.recorder.value(), Content::Copy { input: (topic.clone(), partition), offset: offset.0 });
+    pub(super) async fn run(&self, instance: &mut Instance<'_>) -> Result<Infallible, Stop> {
+        loop {
+            instance.turn().await?;
+            let protocol = self.consumer_protocol.map(|spec| spec.protocol_at(instance.process.time(), self.nth));
+            instance.call(subscription(protocol.unwrap_or_default())).await?;
+            while instance.is_subscribed {
+                let input = poll(instance).await?;
+                if !input.is_empty() {
+                    self.copy(instance, input).await?;
+                }
+            }
+        }
+    }
+
+    async fn copy(&self, instance: &mut Instance<'_>, input: Vec<Consumed>) -> Result<(), Stop> {
+        let Outcome::Consumer { group: Some(group), .. } = instance.call(Operation::DescribeConsumer).await? else {
+            panic!("a member that has polled records has group metadata");
+        };
+        let mut first_offsets = BTreeMap::new();
+        for record in &input {
+            first_offsets.entry(record.partition).or_insert(record.offset);
+        }
+        instance.turn().await?;
+        let steps = self.steps(instance, input, group);
+        let is_committed = instance.transact(steps).await?;
+        if !is_committed && instance.is_subscribed {
+            for (partition, offset) in first_offsets {
+                let to = Assignment { topic: INPUT.to_owned(), partition, from: OffsetSpec::Offset(offset) };
+                instance.call(Operation::Seek { to }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the steps of the transaction for `input`, which was polled under the membership `group`.
+    fn steps(&self, instance: &mut Instance<'_>, input: Vec<Consumed>, group: GroupMetadata) -> Vec<Step> {
+        let process = instance.process;
+        let rng = instance.rng();
+        let mut steps = Vec::new();
+        let mut offsets = BTreeMap::new();
+        for Consumed { topic, topic_id, partition, offset, .. } in input {
+            let value = process.history(|history| history.value());
+            let content = Content::Copy { input: (topic.clone(), partition), offset: offset.0 };
             steps.push(Step::Write(value, (OUTPUT.to_owned(), 0), content, record(None, value, 0, rng)));
-            self.uncommitted.entry(partition).or_insert(offset);
             offsets.insert(partition, OffsetToCommit { topic, topic_id, partition, next: Offset(offset.0 + 1) });
         }
         let offsets = offsets.into_values().collect();
         steps.push(Step::SendOffsets(Operation::SendOffsetsToTransaction { offsets, group }));
         if rng.per_mille(self.rebalances) {
             // Another member takes over the partitions while their offsets are pending.
-            steps.push(Step::Call(Operation::Unsubscribe { for_good: false }));
+            steps.push(Step::Unsubscribe);
             steps.push(Step::Sleep(rng.between(SECOND / 10, 3 * SECOND / 2)));
         }
         steps
     }
+}
+
+async fn poll(instance: &mut Instance<'_>) -> Result<Vec<Consumed>, Stop> {
+    instance.turn().await?;
+    let max_records = instance.rng().between(1, 20) as usize;
+    let max_wait = Duration::from_millis(instance.rng().between(100, 400));
+    let outcome = instance.call(Operation::Poll { max_records, max_wait }).await?;
+    // A rebalance ends a poll without records.
+    let Outcome::Polled { records, .. } = outcome else { return Ok(Vec::new()) };
+    instance.lacks_input = records.is_empty();
+    Ok(records)
 }
 
 fn subscription(protocol: GroupProtocol) -> Operation {
@@ -75,56 +113,4 @@ fn subscription(protocol: GroupProtocol) -> Operation {
         ..GroupConfig::new(COPY_GROUP)
     };
     protocol.subscribe(vec![INPUT.to_owned()], group)
-}
-
-impl Application for CopyLoop {
-    fn next(&mut self, rng: &mut Rng, cx: &mut WorkloadContext<'_>) -> Next {
-        if !self.subscribed {
-            self.uncommitted.clear();
-            let protocol = self.consumer_protocol.map(|(spec, nth)| spec.protocol_at(cx.now, nth));
-            return Next::Call(subscription(protocol.unwrap_or_default()));
-        }
-        if let Some((partition, offset)) = self.uncommitted.pop_first() {
-            let to = Assignment { topic: INPUT.to_owned(), partition, from: OffsetSpec::Offset(offset) };
-            return Next::Call(Operation::Seek { to });
-        }
-        match self.group.take() {
-            Some(group) => Next::Transact(self.transaction(group, rng, cx)),
-            None if !self.input.is_empty() => Next::Call(Operation::DescribeConsumer),
-            None => Next::Call(Operation::Poll {
-                max_records: rng.between(1, 20) as usize,
-                max_wait: Duration::from_millis(rng.between(100, 400)),
-            }),
-        }
-    }
-
-    fn completed(&mut self, outcome: Outcome, _: &mut WorkloadContext<'_>) {
-        match outcome {
-            Outcome::Subscribed => self.subscribed = true,
-            Outcome::Unsubscribed => self.subscribed = false,
-            Outcome::Polled { records, .. } => (self.lacks_input, self.input) = (records.is_empty(), records),
-            Outcome::Consumer { group, .. } => {
-                self.group = Some(group.expect("a member that has polled records has group metadata"));
-            }
-            _ => {}
-        }
-    }
-
-    fn ended(&mut self, committed: bool) {
-        if committed {
-            self.uncommitted.clear();
-        }
-    }
-
-    fn lacks_input(&self) -> bool {
-        self.lacks_input
-    }
-
-    fn shutdown(&self) -> Option<Operation> {
-        self.subscribed.then_some(Operation::Unsubscribe { for_good: false })
-    }
-
-    fn reset(&mut self) {
-        *self = Self { rebalances: self.rebalances, consumer_protocol: self.consumer_protocol, ..Self::default() };
-    }
 }

@@ -4,328 +4,336 @@
 //! After the faults have ended, the first instance of each id must commit one more transaction. The others stop
 //! wherever they are, and leave their transactions to that instance or to the timeout.
 
-use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::pin::pin;
 
+use futures_util::future::{Either, select};
 use tidelog_client::{
-    CallId, Config, Failure, IsolationLevel, Operation, Outcome, Record, TransactionConfig, TransactionFailure,
-    TransactionProtocol,
+    Config, Failure, Operation, Outcome, Record, TransactionConfig, TransactionFailure, TransactionProtocol,
 };
 use tidelog_properties::transactions::{Content, Partition, Session, Transaction};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
+use super::reader::READ_COMMITTED;
 use super::{RETRY_BACKOFF, record};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{CallResult, InFlight, Process, Workload};
 
 /// The longest downtime of a fenced instance, for each other instance of its id, in microseconds.
 const DOWNTIME_MAX: u64 = 14 * SECOND;
 
-/// The logic of an application, which decides what its transactions contain.
-pub(super) trait Application: std::fmt::Debug {
-    /// Returns what to do next. Called between transactions, when no call is pending.
-    fn next(&mut self, rng: &mut Rng, cx: &mut WorkloadContext<'_>) -> Next;
+const UNSUBSCRIBE: Operation = Operation::Unsubscribe { for_good: false };
 
-    /// Handles the outcome of one of the application's own calls. If such a call fails, the instance restarts.
-    fn completed(&mut self, outcome: Outcome, cx: &mut WorkloadContext<'_>);
-
-    /// Handles the end of a transaction whose outcome is known.
-    fn ended(&mut self, committed: bool);
-
-    /// Whether the application has found no input to process.
-    fn lacks_input(&self) -> bool {
-        false
-    }
-
-    /// Returns the call that the application must make before it stops, if any.
-    fn shutdown(&self) -> Option<Operation> {
-        None
-    }
-
-    /// Forgets everything, because the process has ended.
-    fn reset(&mut self);
-}
-
-/// The next action of an [`Application`].
-#[derive(Debug)]
-pub(super) enum Next {
-    Call(Operation),
-    /// Runs these steps in a transaction.
-    Transact(Vec<Step>),
-}
-
-/// One step of an instance.
+/// One step of a transaction.
 #[derive(Debug)]
 pub(super) enum Step {
     /// Sends a record that has this unique value, without waiting for its acknowledgement.
     Write(u64, Partition, Content, Record),
     /// Sends consumer offsets to the transaction.
     SendOffsets(Operation),
-    /// Makes a call for the application.
-    Call(Operation),
-    /// Waits for the pending calls, and then for this many microseconds.
+    /// Waits for the pending writes, and then leaves the consumer group.
+    Unsubscribe,
+    /// Waits for the pending writes, and then for this many microseconds.
     Sleep(u64),
-    /// Commits the transaction. The client must first flush the records that are still pending.
-    Commit,
-    Abort,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Call {
-    /// A call that completes at once and cannot fail.
-    Local,
-    Init,
-    Begin,
-    Write(u64),
-    SendOffsets,
-    Application,
-    Commit,
-    Abort,
+/// Why an application ends.
+pub(super) enum Stop {
+    Drained,
+    /// The process exits and restarts.
+    Failed(Failure),
 }
 
-#[derive(Debug)]
-pub(super) struct Instance<A> {
-    application: A,
+/// The part of an instance that survives a kill.
+struct State {
     transactional_id: &'static str,
-    is_first: bool,
     spec: TransactionSpec,
-    faults_end: u64,
     downtime_max: u64,
-    config: Config,
     rng: Rng,
-    pending: PendingCalls<Call>,
-    steps: VecDeque<Step>,
+    /// The earliest time of the next turn.
     sleeps_until: u64,
-    session: Option<Session>,
-    transaction: Option<Transaction>,
-    /// The downtime after which the process restarts, once it has decided to exit.
-    exits_for: Option<u64>,
-    last_failure: String,
-    draining: bool,
-    /// Whether the instance has finished a transaction since the faults ended.
-    recovered: bool,
+    /// Whether the instance has yet to commit a transaction after the faults.
+    must_commit: bool,
 }
 
-impl<A: Application> Instance<A> {
-    pub(super) fn new(
-        application: A,
-        (transactional_id, nth): (&'static str, u32),
-        scenario: &Scenario,
-        (mut config, mut rng): (Config, Rng),
-    ) -> Self {
-        config.linger = Duration::from_millis([0, 0, 5][rng.below(3) as usize]);
-        config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(8_192);
-        let sleeps_until = rng.below(1 + u64::from(nth) * scenario.paced(DOWNTIME_MAX)).min(scenario.chaos);
+/// A running instance. Its application decides what the transactions contain.
+pub(super) struct Instance<'a> {
+    pub(super) process: &'a Process,
+    /// Whether the application has found no input to process. It then need not commit a transaction.
+    pub(super) lacks_input: bool,
+    /// Whether the instance is in a consumer group, which it must leave before it stops.
+    pub(super) is_subscribed: bool,
+    state: &'a mut State,
+    session: Option<Session>,
+    /// The pending writes, each with its unique value.
+    writes: InFlight<u64>,
+    has_failed_write: bool,
+}
+
+/// Creates the `nth` instance of a transactional id.
+pub(super) fn workload(
+    (transactional_id, nth): (&'static str, u32),
+    scenario: &Scenario,
+    (mut config, mut rng): (Config, Rng),
+    application: impl AsyncFn(&mut Instance<'_>) -> Result<Infallible, Stop> + 'static,
+) -> Box<Workload> {
+    config.linger = Duration::from_millis([0, 0, 5][rng.below(3) as usize]);
+    config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(8_192);
+    let spec = scenario.variations.transactions.unwrap_or_default();
+    let downtime_max = scenario.paced(DOWNTIME_MAX);
+    let sleeps_until = rng.below(1 + u64::from(nth) * downtime_max).min(scenario.chaos);
+    let state = State { transactional_id, spec, downtime_max, rng, sleeps_until, must_commit: nth == 0 };
+    let run = async move |state: &mut State, process: Process| {
+        let mut instance = Instance::new(state, &process);
+        let Err(stop) = match instance.initialize().await {
+            Ok(()) => application(&mut instance).await,
+            Err(stop) => Err(stop),
+        };
+        instance.stop(stop).await;
+    };
+    Workload::new("transactional producer", config, state, run).until_drained().with_turns(spec.pause)
+}
+
+impl<'a> Instance<'a> {
+    fn new(state: &'a mut State, process: &'a Process) -> Self {
+        process.waits_for(format!("a transaction of {} to commit", state.transactional_id));
+        process.set_unfinished(state.must_commit);
         Self {
-            application,
-            transactional_id,
-            is_first: nth == 0,
-            spec: scenario.variations.transactions.unwrap_or_default(),
-            faults_end: scenario.chaos,
-            downtime_max: scenario.paced(DOWNTIME_MAX),
-            config,
-            rng,
-            pending: PendingCalls::default(),
-            steps: VecDeque::new(),
-            sleeps_until,
+            process,
+            lacks_input: false,
+            is_subscribed: false,
+            state,
             session: None,
-            transaction: None,
-            exits_for: None,
-            last_failure: "no call has failed".to_owned(),
-            draining: false,
-            recovered: false,
+            writes: InFlight::new(),
+            has_failed_write: false,
         }
     }
 
-    fn is_stopping(&self) -> bool {
-        self.draining && (self.recovered || !self.is_first)
+    /// Returns the random stream. The application draws from it only at the start of a [turn](Self::turn).
+    pub(super) fn rng(&mut self) -> &mut Rng {
+        &mut self.state.rng
     }
 
-    fn initialize(&mut self, cx: &mut WorkloadContext<'_>) {
-        let mut config = TransactionConfig::new(self.transactional_id);
-        config.timeout = Duration::from_micros(self.spec.timeout);
-        config.protocol = self.rng.per_mille(self.spec.old_protocol).then_some(TransactionProtocol::V1);
-        self.session = Some(cx.transactions().initializing(self.transactional_id));
-        self.pending.begin(Call::Local, Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted }, cx);
-        self.pending.begin(Call::Init, Operation::InitTransactions { config }, cx);
+    /// Waits for the turn that follows the last call or sleep, unless it has begun.
+    pub(super) async fn turn(&mut self) -> Result<(), Stop> {
+        match self.state.sleeps_until.saturating_sub(self.process.time()) {
+            0 => {}
+            // The run must not end while the instance is in its group.
+            micros if self.is_subscribed => self.process.wait(micros).await,
+            micros => self.process.rest(micros).await,
+        }
+        if self.lacks_input {
+            self.finish_if_draining();
+        }
+        if self.process.is_draining() && !self.state.must_commit { Err(Stop::Drained) } else { Ok(()) }
     }
 
-    /// Begins a transaction, and decides how it stalls and ends.
-    fn begin(&mut self, session: Session, steps: Vec<Step>, cx: &mut WorkloadContext<'_>) {
-        self.transaction = Some(cx.transactions().begin(session));
-        self.steps = steps.into();
-        let (rng, timeout) = (&mut self.rng, self.spec.timeout);
+    /// Makes a call in the next turn. If it fails, the instance restarts.
+    pub(super) async fn call(&mut self, operation: Operation) -> Result<Outcome, Stop> {
+        self.turn().await?;
+        let outcome = self.call_beside_writes(operation).await.map_err(Stop::Failed)?;
+        match outcome {
+            Outcome::Subscribed => self.is_subscribed = true,
+            Outcome::Unsubscribed => self.is_subscribed = false,
+            _ => {}
+        }
+        self.sleep(1);
+        Ok(outcome)
+    }
+
+    /// Runs the steps in a transaction, and returns whether it has committed.
+    pub(super) async fn transact(&mut self, mut steps: Vec<Step>) -> Result<bool, Stop> {
+        let session = self.session.expect("the instance is initialized");
+        let transaction = self.process.with(|cx| cx.transactions().begin(session));
+        let wants_commit = self.draw_stall_and_end(&mut steps);
+        self.call(Operation::BeginTransaction).await?;
+        self.turn().await?;
+        let can_commit = self.run_steps(transaction, steps).await?;
+        let is_committed = self.end(transaction, wants_commit && can_commit).await?;
+        if is_committed {
+            self.process.with(|cx| cx.transactions().committed(transaction));
+            self.finish_if_draining();
+        }
+        self.process.shared(|shared| shared.count_work("transaction_ended", 1));
+        // Some transactions follow the previous one before its markers are written.
+        let pause_max = 2 * self.state.spec.pause;
+        let pause = if self.rng().per_mille(200) { 1 } else { self.rng().between(1, pause_max) };
+        self.flush().await?;
+        self.sleep(pause);
+        Ok(is_committed)
+    }
+
+    async fn initialize(&mut self) -> Result<(), Stop> {
+        self.turn().await?;
+        while !self.process.shared(|shared| shared.transactions.has_topics) {
+            self.process.rest(RETRY_BACKOFF).await;
+            self.turn().await?;
+        }
+        let State { transactional_id, spec, .. } = *self.state;
+        let mut config = TransactionConfig::new(transactional_id);
+        config.timeout = Duration::from_micros(spec.timeout);
+        config.protocol = self.rng().per_mille(spec.old_protocol).then_some(TransactionProtocol::V1);
+        let session = self.process.with(|cx| cx.transactions().initializing(transactional_id));
+        self.session = Some(session);
+        // This call completes at once and cannot fail.
+        self.process.call(READ_COMMITTED);
+        self.call(Operation::InitTransactions { config }).await?;
+        self.process.with(|cx| cx.transactions().initialized(session));
+        Ok(())
+    }
+
+    /// Decides how a transaction stalls and ends. Returns whether it is to commit.
+    fn draw_stall_and_end(&mut self, steps: &mut Vec<Step>) -> bool {
+        let State { rng, spec, .. } = &mut *self.state;
+        let is_draining = self.process.is_draining();
         // A pause between two records lets a delayed message end the transaction in its middle.
-        let pause = match rng.per_mille(self.spec.stalls) && !self.draining {
-            true => rng.between(timeout - timeout / 4, timeout + 2 * SECOND),
+        let pause = match rng.per_mille(spec.stalls) && !is_draining {
+            true => rng.between(spec.timeout - spec.timeout / 4, spec.timeout + 2 * SECOND),
             false => rng.between(1, 60_000),
         };
         if pause > SECOND / 2 || rng.per_mille(700) {
-            self.steps.insert(rng.between(1, self.steps.len() as u64) as usize, Step::Sleep(pause));
+            steps.insert(rng.between(1, steps.len() as u64) as usize, Step::Sleep(pause));
         }
-        if rng.per_mille(self.spec.aborts) && !self.draining {
-            // The Connect sinks must skip these records.
-            for topic in &cx.shared.transactions.connect_topics {
-                let value = cx.recorder.value();
-                let record = record(None, value, 0, rng);
-                self.steps.push_front(Step::Write(value, ((*topic).to_owned(), 0), Content::Plain, record));
+        if !rng.per_mille(spec.aborts) || is_draining {
+            return true;
+        }
+        // The Connect sinks must skip these records.
+        for topic in self.process.shared(|shared| shared.transactions.connect_topics.clone()) {
+            let value = self.process.history(|history| history.value());
+            steps.insert(0, Step::Write(value, (topic.to_owned(), 0), Content::Plain, record(None, value, 0, rng)));
+        }
+        if rng.per_mille(800) {
+            steps.push(Step::Sleep(1));
+        }
+        false
+    }
+
+    /// Runs the steps until one fails. Returns whether the transaction can still commit.
+    async fn run_steps(&mut self, transaction: Transaction, steps: Vec<Step>) -> Result<bool, Stop> {
+        for step in steps {
+            let waits_for_writes = matches!(step, Step::Unsubscribe | Step::Sleep(_)) && !self.writes.is_empty();
+            if waits_for_writes && !self.flush().await? {
+                return Ok(false);
             }
-            self.steps.extend(rng.per_mille(800).then_some(Step::Sleep(1)).into_iter().chain([Step::Abort]));
-        } else {
-            self.steps.push_back(Step::Commit);
-        }
-        self.pending.begin(Call::Begin, Operation::BeginTransaction, cx);
-    }
-
-    /// Runs the steps up to the first that has to wait. No call is pending at first.
-    fn run_steps(&mut self, cx: &mut WorkloadContext<'_>) {
-        while let Some(step) = self.steps.pop_front() {
-            match (step, self.transaction) {
-                (Step::Write(value, partition, content, record), Some(transaction)) => {
-                    cx.transactions().write(transaction, value, partition.clone(), content);
-                    let operation = Operation::Produce { topic: partition.0, partition: Some(partition.1), record };
-                    self.pending.begin(Call::Write(value), operation, cx);
-                    continue;
+            match step {
+                Step::Write(value, (topic, index), content, record) => {
+                    self.process
+                        .with(|cx| cx.transactions().write(transaction, value, (topic.clone(), index), content));
+                    let write = Operation::Produce { topic, partition: Some(index), record };
+                    self.writes.push(value, self.process.call(write));
                 }
-                (Step::SendOffsets(operation), _) => self.pending.begin(Call::SendOffsets, operation, cx),
-                (step @ (Step::Sleep(_) | Step::Call(_)), _) if !self.pending.is_idle() => self.steps.push_front(step),
-                (Step::Sleep(micros), _) => (self.sleeps_until, cx.wake) = (cx.now + micros, Some(cx.now + micros)),
-                (Step::Call(operation), _) => self.pending.begin(Call::Application, operation, cx),
-                (Step::Commit, Some(transaction)) => {
-                    cx.transactions().committing(transaction);
-                    self.pending.begin(Call::Commit, Operation::CommitTransaction, cx);
+                Step::SendOffsets(operation) => {
+                    let are_sent = match self.call_beside_writes(operation).await {
+                        Ok(_) => true,
+                        Err(failure) => match failure.transaction_failure() {
+                            TransactionFailure::Abortable | TransactionFailure::Unknown => false,
+                            _ => return Err(Stop::Failed(failure)),
+                        },
+                    };
+                    if !self.flush().await? || !are_sent {
+                        return Ok(false);
+                    }
                 }
-                (Step::Abort, Some(transaction)) => {
-                    cx.transactions().aborting(transaction);
-                    self.pending.begin(Call::Abort, Operation::AbortTransaction, cx);
-                }
-                (step, None) => unreachable!("{step:?} is planned only inside a transaction"),
+                Step::Unsubscribe => drop(self.call(UNSUBSCRIBE).await?),
+                Step::Sleep(micros) => self.sleep(micros),
             }
-            return;
+            self.turn().await?;
+        }
+        Ok(true)
+    }
+
+    /// Commits or aborts until the outcome is known, and returns whether the transaction has committed. The client
+    /// must first flush the records that are still pending.
+    async fn end(&mut self, transaction: Transaction, mut commits: bool) -> Result<bool, Stop> {
+        loop {
+            let operation = if commits {
+                self.process.with(|cx| cx.transactions().committing(transaction));
+                Operation::CommitTransaction
+            } else {
+                self.process.with(|cx| cx.transactions().aborting(transaction));
+                Operation::AbortTransaction
+            };
+            let Err(failure) = self.call_beside_writes(operation).await else { return Ok(commits) };
+            if commits && matches!(failure, Failure::Definite { .. }) {
+                self.process.with(|cx| cx.transactions().refused(transaction));
+            }
+            match failure.transaction_failure() {
+                TransactionFailure::Unknown => {}
+                TransactionFailure::Abortable if commits => commits = false,
+                _ => return Err(Stop::Failed(failure)),
+            }
+            // The call has reported the outcome of the writes that completed before it.
+            self.has_failed_write = false;
+            commits &= self.flush().await?;
         }
     }
 
-    fn end(&mut self, committed: bool, cx: &mut WorkloadContext<'_>) {
-        if let Some(transaction) = self.transaction.take().filter(|_| committed) {
-            cx.transactions().committed(transaction);
-            self.recovered |= self.draining;
+    /// Makes a call at once, and handles the writes that complete before it.
+    async fn call_beside_writes(&mut self, operation: Operation) -> CallResult {
+        let mut call = self.process.call(operation);
+        while !self.writes.is_empty() {
+            let write = match select(pin!(self.writes.next()), &mut call).await {
+                Either::Left((write, _)) => write,
+                Either::Right((result, _)) => return result,
+            };
+            if let Some((value, result)) = write {
+                self.on_written(value, &result);
+            }
         }
-        cx.shared.count_work("transaction_ended", 1);
-        self.application.ended(committed);
-        // Some transactions follow the previous one before its markers are written.
-        let pause = if self.rng.per_mille(200) { 1 } else { self.rng.between(1, 2 * self.spec.pause) };
-        self.steps = VecDeque::from([Step::Sleep(pause)]);
+        call.await
     }
 
-    fn failed(&mut self, call: Call, failure: &Failure, cx: &mut WorkloadContext<'_>) {
-        self.last_failure = format!("{call:?} failed: {failure}");
-        if let (Call::Commit, Failure::Definite { .. }, Some(transaction)) = (call, failure, self.transaction) {
-            cx.transactions().refused(transaction);
+    /// Waits for the pending writes and for the next turn. Returns whether all writes since the last flush succeeded.
+    async fn flush(&mut self) -> Result<bool, Stop> {
+        while let Some((value, result)) = self.writes.next().await {
+            self.on_written(value, &result);
         }
-        let next = match (call, failure.transaction_failure()) {
-            // A commit or an abort that is already under way reports the outcome.
-            (Call::Write(_), _) if self.steps.is_empty() || self.transaction.is_none() => return,
-            (Call::Write(_), _)
-            | (Call::SendOffsets, TransactionFailure::Abortable | TransactionFailure::Unknown)
-            | (Call::Commit, TransactionFailure::Abortable)
-            | (Call::Abort, TransactionFailure::Unknown) => Step::Abort,
-            (Call::Commit, TransactionFailure::Unknown) => Step::Commit,
-            _ => return self.exit(failure, cx),
+        self.sleep(1);
+        self.turn().await?;
+        Ok(!std::mem::take(&mut self.has_failed_write))
+    }
+
+    fn on_written(&mut self, value: u64, result: &CallResult) {
+        self.has_failed_write |= result.is_err();
+        if let Ok(Outcome::Produced { offset: Some(offset), .. }) = result {
+            self.process.with(|cx| cx.transactions().acknowledged(value, offset.0));
+        }
+    }
+
+    /// Delays the next turn.
+    fn sleep(&mut self, micros: u64) {
+        self.state.sleeps_until = self.process.time() + micros;
+    }
+
+    fn finish_if_draining(&mut self) {
+        if self.process.is_draining() {
+            self.state.must_commit = false;
+            self.process.set_unfinished(false);
+        }
+    }
+
+    async fn stop(&mut self, stop: Stop) {
+        let failure = match stop {
+            Stop::Failed(failure) => failure,
+            Stop::Drained if self.is_subscribed => match self.process.call(UNSUBSCRIBE).await {
+                Ok(_) => return,
+                Err(failure) => failure,
+            },
+            Stop::Drained => return,
         };
-        self.steps = VecDeque::from([next]);
-    }
-
-    fn exit(&mut self, failure: &Failure, cx: &mut WorkloadContext<'_>) {
         let is_fenced = matches!(
             failure,
             Failure::Definite { error: ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch, .. }
         );
-        if let Some(session) = self.session.filter(|_| is_fenced) {
-            cx.transactions().fenced(session);
+        let mut longest = SECOND;
+        if is_fenced && let Some(session) = self.session {
+            self.process.with(|cx| cx.transactions().fenced(session));
+            longest += u64::from(self.state.spec.instances - 1) * self.state.downtime_max;
         }
-        let longest = if is_fenced { u64::from(self.spec.instances - 1) * self.downtime_max } else { 0 };
-        let downtime = self.rng.below(longest + SECOND).min(self.faults_end.saturating_sub(cx.now));
-        self.exits_for = Some(RETRY_BACKOFF + downtime);
-    }
-}
-
-impl<A: Application> Program for Instance<A> {
-    fn label(&self) -> String {
-        "transactional producer".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.pending, self.session, self.transaction, self.exits_for) = (PendingCalls::default(), None, None, None);
-        self.steps.clear();
-        self.application.reset();
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn exits_for(&self) -> Option<u64> {
-        self.exits_for
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.exits_for.is_some() || !self.pending.is_idle() {
-            return;
-        }
-        self.recovered |= self.draining && self.transaction.is_none() && self.application.lacks_input();
-        if self.is_stopping() {
-            if let Some(operation) = self.application.shutdown() {
-                self.pending.begin(Call::Application, operation, cx);
-            }
-        } else if cx.now < self.sleeps_until || !cx.shared.transactions.has_topics {
-            cx.wake = Some(if cx.now < self.sleeps_until { self.sleeps_until } else { cx.now + RETRY_BACKOFF });
-        } else if !self.steps.is_empty() {
-            self.run_steps(cx);
-        } else if let Some(session) = self.session {
-            match self.application.next(&mut self.rng, cx) {
-                Next::Call(operation) => self.pending.begin(Call::Application, operation, cx),
-                Next::Transact(steps) => self.begin(session, steps, cx),
-            }
-        } else {
-            self.initialize(cx);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        let call = self.pending.end(call);
-        match (call, result) {
-            _ if self.exits_for.is_some() => {}
-            (Call::Application, Ok(outcome)) => self.application.completed(outcome, cx),
-            (call, Err(failure)) => self.failed(call, &failure, cx),
-            (Call::Init, Ok(_)) => self.session.into_iter().for_each(|it| cx.transactions().initialized(it)),
-            (Call::Write(value), Ok(Outcome::Produced { offset: Some(offset), .. })) => {
-                cx.transactions().acknowledged(value, offset.0);
-            }
-            (Call::Commit, Ok(_)) => self.end(true, cx),
-            (Call::Abort, Ok(_)) => self.end(false, cx),
-            (Call::Local | Call::Begin | Call::Write(_) | Call::SendOffsets, Ok(_)) => {}
-        }
-        if self.pending.is_idle() || self.exits_for.is_some() {
-            cx.wake = Some(cx.now + 1);
-        }
-    }
-
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.is_stopping() && self.pending.is_idle() && self.application.shutdown().is_none()
-    }
-
-    fn waiting_for(&self) -> String {
-        let (id, call) = (self.transactional_id, self.pending.first());
-        format!("a transaction of {id} to commit (pending: {call:?}; {})", self.last_failure)
+        let faults_left = self.process.with(|cx| cx.faults_end.saturating_sub(cx.now));
+        let downtime = self.rng().below(longest).min(faults_left);
+        self.process.exit(RETRY_BACKOFF + downtime).await;
     }
 }

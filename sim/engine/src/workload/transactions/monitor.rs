@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_client::Config;
 use tidelog_properties::model::OFFSETS_TOPIC;
 use tidelog_properties::transactions::Partition;
 use tidelog_protocol::id::ProducerId;
@@ -19,8 +19,7 @@ use tidelog_protocol::rng::Rng;
 
 use super::{ABANDONED_ID, COPY_IDS, MIXED_ID, RAW_ID, TRANSFER_IDS, checked_partitions};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
-use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::RawConnections;
+use crate::workload::process::{InFlight, Process, Workload};
 
 /// The time after which a round ends without the missing responses, in microseconds.
 const ROUND_TIMEOUT: u64 = 5 * SECOND / 2;
@@ -51,16 +50,20 @@ struct Round {
     described: BTreeMap<String, Option<DescribedTransaction>>,
 }
 
-#[derive(Debug)]
-pub(super) struct Monitor {
+struct Monitor {
     brokers: i32,
     partitions: Vec<Partition>,
-    config: Config,
     rng: Rng,
-    connections: RawConnections<(i32, Query)>,
-    round: Option<Round>,
     /// Whether the current or next round describes the transactional ids.
     describes: bool,
+}
+
+pub(super) fn workload(scenario: &Scenario, spec: &TransactionSpec, (config, rng): (Config, Rng)) -> Box<Workload> {
+    let offsets = (0..scenario.settings().groups.offsets_partitions).map(|it| (OFFSETS_TOPIC.to_owned(), it));
+    let partitions = checked_partitions(spec, spec.topic_changes).into_iter().chain(offsets).collect();
+    let monitor = Monitor { brokers: scenario.brokers as i32, partitions, rng, describes: false };
+    let workload = Workload::new("transaction monitor", config, monitor, Monitor::run);
+    workload.connecting_as("txn-monitor", 9092).in_background()
 }
 
 fn transactional_ids() -> impl Iterator<Item = &'static str> {
@@ -75,6 +78,29 @@ fn offsets(response: ListOffsetsResponse) -> impl Iterator<Item = (Partition, i6
 }
 
 impl Round {
+    fn add(&mut self, process: &Process, (node, query): (i32, Query), response: Option<ResponseBody>) {
+        match response {
+            Some(ResponseBody::ListOffsets(response)) if query == Query::LastStable => {
+                self.last_stable.extend(offsets(response).map(|(partition, offset)| ((node, partition), offset)));
+            }
+            Some(ResponseBody::ListOffsets(response)) => self.report_high_watermarks(process, node, response),
+            Some(ResponseBody::DescribeProducers(response)) => self.add_producers(node, response),
+            Some(ResponseBody::DescribeTransactions(response)) => self.add_descriptions(response.transaction_states),
+            _ => {}
+        }
+    }
+
+    fn report_high_watermarks(&self, process: &Process, node: i32, response: ListOffsetsResponse) {
+        for (partition, high_watermark) in offsets(response) {
+            let Some(&last_stable) = self.last_stable.get(&(node, partition.clone())) else { continue };
+            process.shared(|shared| {
+                if let Some(checker) = &mut shared.transactions.stable_offsets {
+                    checker.sampled(&partition, (self.started, process.time()), last_stable, high_watermark);
+                }
+            });
+        }
+    }
+
     fn add_producers(&mut self, node: i32, response: DescribeProducersResponse) {
         for topic in response.topics {
             for described in topic.partitions {
@@ -100,17 +126,46 @@ impl Round {
 }
 
 impl Monitor {
-    pub(super) fn new(scenario: &Scenario, spec: &TransactionSpec, (config, rng): (Config, Rng)) -> Self {
-        let offsets = (0..scenario.settings().groups.offsets_partitions).map(|it| (OFFSETS_TOPIC.to_owned(), it));
-        Self {
-            brokers: scenario.brokers as i32,
-            partitions: checked_partitions(spec, spec.topic_changes).into_iter().chain(offsets).collect(),
-            config,
-            rng,
-            connections: RawConnections::named("txn-monitor"),
-            round: None,
-            describes: false,
+    async fn run(&mut self, process: Process) {
+        while !process.shared(|shared| shared.transactions.has_topics) {
+            process.wait(PAUSE_MAX).await;
         }
+        while !process.shared(|shared| shared.transactions.finished) {
+            let round = self.run_round(&process).await;
+            process.history(|history| {
+                let now = history.stamp();
+                let checker = history.open_transactions();
+                if !std::mem::take(&mut self.describes) {
+                    checker.observed(now, round.open);
+                    self.describes = checker.has_open();
+                } else if round.described.len() == transactional_ids().count() {
+                    checker.described(round.described.into_values().flatten().collect());
+                }
+            });
+            let pause_max = if self.describes { PAUSE_MAX / 20 } else { PAUSE_MAX };
+            process.wait(self.rng.between(1, pause_max)).await;
+        }
+    }
+
+    async fn run_round(&mut self, process: &Process) -> Round {
+        let requests = self.requests();
+        let mut responses = InFlight::new();
+        for node in 1..=self.brokers {
+            let connection = process.connection_to(node);
+            for (query, version, body) in &requests {
+                responses.push((node, *query), connection.request(*version, body));
+            }
+        }
+        let mut round = Round { started: process.time(), ..Round::default() };
+        let mut timeout = process.wait(ROUND_TIMEOUT);
+        while !responses.is_empty() {
+            let Some((source, response)) = responses.next_before(&mut timeout).await else {
+                process.close_connections();
+                break;
+            };
+            round.add(process, source, response);
+        }
+        round
     }
 
     fn requests(&mut self) -> Vec<(Query, i16, RequestBody)> {
@@ -144,102 +199,5 @@ impl Monitor {
             (Query::HighWatermark, LIST_OFFSETS_VERSION, list_offsets(0)),
             (Query::Producers, 0, DescribeProducersRequest { topics: by_topic().map(topic).collect() }.into()),
         ]
-    }
-
-    fn start_round(&mut self, cx: &mut WorkloadContext<'_>) {
-        let requests = self.requests();
-        for node in 1..=self.brokers {
-            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-            for (query, version, body) in &requests {
-                self.connections.send(conn, *version, body, (node, *query), &mut cx.net_effects);
-            }
-        }
-        self.round = Some(Round { started: cx.now, ..Round::default() });
-        cx.wake = Some(cx.now + ROUND_TIMEOUT);
-    }
-
-    fn end_round(&mut self, round: Round, cx: &mut WorkloadContext<'_>) {
-        let now = cx.recorder.stamp();
-        let checker = cx.recorder.open_transactions();
-        if !std::mem::take(&mut self.describes) {
-            checker.observed(now, round.open);
-            self.describes = checker.has_open();
-        } else if round.described.len() == transactional_ids().count() {
-            checker.described(round.described.into_values().flatten().collect());
-        }
-        let pause_max = if self.describes { PAUSE_MAX / 20 } else { PAUSE_MAX };
-        cx.wake = Some(cx.now + self.rng.between(1, pause_max));
-    }
-}
-
-impl Program for Monitor {
-    fn label(&self) -> String {
-        "transaction monitor".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _incarnation: u64) -> Config {
-        self.connections.reset();
-        self.round = None;
-        self.config.clone()
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if let Some(round) = self.round.take() {
-            self.connections.all().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
-            self.end_round(round, cx);
-        } else if !cx.shared.transactions.has_topics {
-            cx.wake = Some(cx.now + PAUSE_MAX);
-        } else if !cx.shared.transactions.finished {
-            self.start_round(cx);
-        }
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        let responses = self.connections.handle(input, &mut cx.net_effects);
-        let Some(round) = &mut self.round else { return };
-        for ((node, query), body) in responses {
-            match body {
-                ResponseBody::ListOffsets(response) if query == Query::LastStable => {
-                    round.last_stable.extend(offsets(response).map(|(partition, offset)| ((node, partition), offset)));
-                }
-                ResponseBody::ListOffsets(response) => {
-                    for (partition, high_watermark) in offsets(response) {
-                        let last_stable = round.last_stable.get(&(node, partition.clone()));
-                        if let Some((checker, offset)) = cx.shared.transactions.stable_offsets.as_mut().zip(last_stable)
-                        {
-                            checker.sampled(&partition, (round.started, cx.now), *offset, high_watermark);
-                        }
-                    }
-                }
-                ResponseBody::DescribeProducers(response) => round.add_producers(node, response),
-                ResponseBody::DescribeTransactions(response) => round.add_descriptions(response.transaction_states),
-                _ => {}
-            }
-        }
-        if let Some(round) = self.round.take_if(|_| !self.connections.has_pending()) {
-            self.end_round(round, cx);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program has no Kafka client that could complete {call:?}")
-    }
-
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        true
-    }
-
-    fn waiting_for(&self) -> String {
-        "nothing".to_owned()
     }
 }

@@ -11,24 +11,25 @@
 //!
 //! It otherwise sends one request at a time, and starts again as a new producer after any unexpected result.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::pin::pin;
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use futures_util::future::{Either, join_all, select};
+use tidelog_client::Config;
 use tidelog_properties::transactions::{Content, Session, Transaction};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 use tidelog_protocol::id::ProducerId;
 use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
-    MetadataRequestTopic, PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData, TxnTopic,
+    MetadataRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData, TxnTopic,
 };
 use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
 use super::{LEDGER, RAW_ID, RETRY_BACKOFF, SCRATCH};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
-use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::RawConnections;
+use crate::workload::process::{Pending, Process, Workload};
 use crate::workload::raw_member::coordinator;
 
 /// The time after which the producer gives up on a response, in microseconds.
@@ -46,401 +47,437 @@ const ABANDONMENTS: u64 = 40;
 /// The longest delay of an overtaken batch, in microseconds. A leader gives up on a verification after two seconds.
 pub(crate) const VERIFICATION_DELAY_MAX: u64 = SECOND;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Step {
-    FindCoordinator,
-    Metadata,
-    Init,
-    /// Raises its own epoch (KIP-360), and remembers both epochs.
-    Bump,
-    /// Sends InitProducerId, or else EndTxn, with a remembered epoch.
-    Zombie {
-        initializes: bool,
-    },
-    Add(&'static str),
-    /// Writes a checked record to the ledger. If `reuses` is set, it has the sequence number of the previous one.
-    Write {
-        reuses: bool,
-    },
-    /// Writes a record that no checker follows, and accepts any result.
-    WriteUnchecked(&'static str),
-    /// Writes such a record to the ledger on a connection of its own, and does not wait for the result.
-    WriteOvertaken,
-    RequestRecreation,
-    /// Gets an id for an idempotent producer, which `WriteIdempotent` then uses once.
-    InitIdempotent,
-    WriteIdempotent,
-    End {
-        commits: bool,
-    },
-    Sleep(u64),
-}
+/// A producer id and its epoch.
+type Identity = (i64, i16);
 
-#[derive(Debug)]
-pub(super) struct RawTransactions {
+struct Settings {
     spec: TransactionSpec,
     brokers: u64,
     /// The number of producers that a partition remembers, if a few more can exceed it.
     capacity: Option<u32>,
     is_stubborn: bool,
-    config: Config,
-    rng: Rng,
-    connections: RawConnections<Step>,
-    steps: VecDeque<Step>,
-    coordinator: i32,
+}
+
+/// The random choices for one transaction. All pauses are in microseconds.
+struct Plan {
+    /// The pause before the transaction.
+    pause: u64,
+    /// Whether its record has the sequence number of the previous one, which was aborted.
+    reuses: bool,
+    /// The pause for the recreation of a topic, if the transaction has one.
+    recreation: Option<u64>,
+    evicts: bool,
+    commits: bool,
+    ending: Ending,
+}
+
+enum Ending {
+    Plain,
+    /// The producer never ends the transaction.
+    Abandoned,
+    /// A batch follows the end after this pause.
+    LateBatch(u64),
+    /// The producer is fenced after the end, and then sends InitProducerId or else EndTxn.
+    Zombie {
+        initializes: bool,
+    },
+}
+
+pub(super) fn workload(scenario: &Scenario, spec: TransactionSpec, (config, rng): (Config, Rng)) -> Box<Workload> {
+    let settings = Settings {
+        spec,
+        brokers: scenario.brokers.into(),
+        capacity: Some(scenario.sizes.producers).filter(|capacity| *capacity < 10),
+        is_stubborn: scenario.variations.stubborn_clients,
+    };
+    let run = async move |rng: &mut Rng, process: Process| {
+        process.waits_for("the response to a raw transactional request");
+        while !process.is_draining() {
+            if process.shared(|shared| shared.transactions.has_topics) {
+                Producer::new(&settings, rng, &process).run_until_failure().await;
+            }
+            process.close_connections();
+            process.wait(2 * RETRY_BACKOFF).await;
+        }
+    };
+    let workload = Workload::new("transactional producer", config, rng, run).connecting_as("txn-raw", 9092);
+    workload.until_draining().unfinished_after_kill(false).with_turns(spec.pause)
+}
+
+/// The producer until its next unexpected result, after which its methods return `None`.
+struct Producer<'a> {
+    settings: &'a Settings,
+    rng: &'a mut Rng,
+    process: &'a Process,
+    next_turn: u64,
+    /// The timeout of the last request, until the next turn.
+    timeout: Option<Pending<()>>,
+    /// The responses that the producer has not waited for.
+    overtaken: Vec<Pending<Option<ResponseBody>>>,
+    coordinator: Option<i32>,
     leaders: BTreeMap<String, i32>,
-    session: Option<Session>,
-    producer: (i64, i16),
-    /// The producer before and after its last [`Step::Bump`].
-    fenced: [(i64, i16); 2],
-    idempotent_id: i64,
+    identity: Identity,
     /// The next sequence number in each topic.
     sequences: BTreeMap<&'static str, i32>,
-    transaction: Option<Transaction>,
-    /// The unique value of the last checked record.
-    value: u64,
     /// Whether the previous transaction of this epoch wrote to the ledger and was aborted.
     aborted: bool,
-    /// Whether a request is waiting for its response.
-    busy: bool,
-    draining: bool,
 }
 
-const START: [Step; 3] = [Step::FindCoordinator, Step::Metadata, Step::Init];
-
-/// Reports a request of a fenced producer that has succeeded, and then returns `None`.
-fn check_fenced(api: &str, error_code: i16, cx: &mut WorkloadContext<'_>) -> Option<()> {
-    if error_code != 0 {
-        return Some(());
-    }
-    let text = format!("{api} of a producer of {RAW_ID} succeeds after its successor has initialized");
-    let details = Details::new("PRODUCER_FENCED", "the request succeeds")
-        .about([Subject::TransactionalId(RAW_ID.to_owned())])
-        .fact(Fact::new(cx.now, &text));
-    cx.recorder.report(DetailedViolation::new("zombie-write", format!("{text}."), details));
-    None
-}
-
-impl RawTransactions {
-    pub(super) fn new(scenario: &Scenario, spec: TransactionSpec, (config, rng): (Config, Rng)) -> Self {
+impl<'a> Producer<'a> {
+    fn new(settings: &'a Settings, rng: &'a mut Rng, process: &'a Process) -> Self {
         Self {
-            spec,
-            brokers: scenario.brokers.into(),
-            capacity: Some(scenario.sizes.producers).filter(|capacity| *capacity < 10),
-            is_stubborn: scenario.variations.stubborn_clients,
-            config,
+            settings,
             rng,
-            connections: RawConnections::named("txn-raw"),
-            steps: START.into(),
-            coordinator: 0,
+            process,
+            next_turn: 0,
+            timeout: None,
+            overtaken: Vec::new(),
+            coordinator: None,
             leaders: BTreeMap::new(),
-            session: None,
-            producer: (-1, -1),
-            fenced: [(-1, -1); 2],
-            idempotent_id: -1,
+            identity: (-1, -1),
             sequences: BTreeMap::new(),
-            transaction: None,
-            value: 0,
             aborted: false,
-            busy: false,
-            draining: false,
         }
     }
 
-    /// Returns the steps that evict every producer without an open transaction from the ledger.
-    fn evictions(capacity: u32) -> impl Iterator<Item = Step> {
-        (0..=capacity).flat_map(|_| [Step::InitIdempotent, Step::WriteIdempotent])
-    }
-
-    fn plan_overtaken_batch(&mut self, capacity: u32) {
-        let end = Step::End { commits: false };
-        // The pauses are for the verification and for the marker.
-        let pause = Step::Sleep(self.rng.between(10_000, 60_000));
-        self.steps.extend([Step::Add(LEDGER), Step::WriteOvertaken, pause, end, pause]);
-        self.steps.extend(Self::evictions(capacity));
-        self.steps.extend([Step::Sleep(VERIFICATION_DELAY_MAX), Step::WriteUnchecked(LEDGER)]);
-        self.steps.extend(START);
-    }
-
-    fn plan_transaction(&mut self) {
-        if let Some(capacity) = self.capacity
-            && self.spec.delayed_verifications
-            && self.rng.per_mille(OVERTAKEN_BATCHES)
-        {
-            return self.plan_overtaken_batch(capacity);
+    async fn run_until_failure(mut self) {
+        self.run().await;
+        // The overtaken batches have until the last request's timeout, because closing a connection would drop them.
+        if let Some(timeout) = self.timeout {
+            select(pin!(join_all(self.overtaken)), timeout).await;
         }
-        let rng = &mut self.rng;
+        self.process.set_unfinished(false);
+    }
+
+    async fn run(&mut self) -> Option<()> {
+        let mut session = self.start().await?;
+        loop {
+            self.turn().await;
+            if self.settings.capacity.is_some()
+                && self.settings.spec.delayed_verifications
+                && self.rng.per_mille(OVERTAKEN_BATCHES)
+            {
+                self.overtake_batch().await?;
+                session = self.start().await?;
+            } else {
+                let plan = self.draw_plan();
+                session = self.transact(session, plan).await?;
+            }
+        }
+    }
+
+    /// Finds the coordinator and the leaders, and starts a new epoch.
+    async fn start(&mut self) -> Option<Session> {
+        self.coordinator = None;
+        let node = self.turn_for(self.coordinator).await;
+        let coordinator_keys = vec![RAW_ID.to_owned()];
+        let find = FindCoordinatorRequest { key_type: TRANSACTION, coordinator_keys, ..Default::default() };
+        let version = self.rng.between(4, 6);
+        let ResponseBody::FindCoordinator(found) = self.request(node, version, find.into()).await? else { return None };
+        self.coordinator = Some(coordinator(&found)?);
+        self.find_leaders().await?;
+        self.initialize().await
+    }
+
+    fn draw_plan(&mut self) -> Plan {
+        let Settings { spec, capacity, is_stubborn, .. } = self.settings;
+        let rng = &mut *self.rng;
         let reuses = std::mem::take(&mut self.aborted) && rng.per_mille(REUSED_SEQUENCES);
-        let steps = &mut self.steps;
-        steps.extend([Step::Sleep(rng.between(1, 4 * self.spec.pause)), Step::Add(LEDGER), Step::Write { reuses }]);
-        if self.leaders.contains_key(SCRATCH) && rng.per_mille(RECREATIONS) {
-            steps.extend([Step::Add(SCRATCH), Step::WriteUnchecked(SCRATCH), Step::RequestRecreation]);
-            steps.extend([Step::Sleep(rng.between(1, 2 * self.spec.pause)), Step::Metadata]);
+        let pause = rng.between(1, 4 * spec.pause);
+        let recreates = self.leaders.contains_key(SCRATCH) && rng.per_mille(RECREATIONS);
+        let recreation = recreates.then(|| rng.between(1, 2 * spec.pause));
+        let evicts = capacity.is_some() && rng.per_mille(EVICTIONS);
+        if *is_stubborn && rng.per_mille(ABANDONMENTS) {
+            return Plan { pause, reuses, recreation, evicts, commits: false, ending: Ending::Abandoned };
         }
-        if let Some(capacity) = self.capacity.filter(|_| rng.per_mille(EVICTIONS)) {
-            steps.extend(Self::evictions(capacity));
-            steps.push_back(Step::Sleep(self.spec.pause));
-        }
-        if self.is_stubborn && rng.per_mille(ABANDONMENTS) {
-            // The pause gives the `timers` oracle time to miss the timeout.
-            steps.push_back(Step::Sleep(self.spec.timeout + 3 * SECOND));
-            return steps.extend(START);
-        }
-        steps.push_back(Step::End { commits: reuses || !rng.per_mille(self.spec.aborts) });
-        if rng.per_mille(LATE_BATCHES) {
-            // The pause gives the monitor time to find a transaction that this batch has opened.
-            steps.extend([Step::Sleep(rng.between(1, 30_000)), Step::WriteUnchecked(LEDGER), Step::Sleep(2 * SECOND)]);
-            steps.extend(START);
-        } else if self.spec.zombies && rng.per_mille(ZOMBIES) {
+        let commits = reuses || !rng.per_mille(spec.aborts);
+        let ending = if rng.per_mille(LATE_BATCHES) {
+            Ending::LateBatch(rng.between(1, 30_000))
+        } else if spec.zombies && rng.per_mille(ZOMBIES) {
             // Any producer can create an expired id again.
-            let initializes = self.spec.id_expiration == 0 && rng.per_mille(600);
-            steps.extend([Step::Bump, Step::Init, Step::Zombie { initializes }]);
-        }
-    }
-
-    /// Returns the receiver, the version and the body of a step's request.
-    fn request(&mut self, step: Step, cx: &mut WorkloadContext<'_>) -> (i32, u64, RequestBody) {
-        let any_broker = self.rng.between(1, self.brokers) as i32;
-        let (transactional_id, (producer_id, producer_epoch)) = (RAW_ID.to_owned(), self.producer);
-        let transaction_timeout_ms = (self.spec.timeout / 1_000) as i32;
-        let init = InitProducerIdRequest { transaction_timeout_ms, ..Default::default() };
-        match step {
-            Step::FindCoordinator => {
-                let coordinator_keys = vec![transactional_id];
-                let find = FindCoordinatorRequest { key_type: TRANSACTION, coordinator_keys, ..Default::default() };
-                (any_broker, self.rng.between(4, 6), find.into())
-            }
-            Step::Metadata => {
-                let topic = |name: &str| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
-                let topics = Some(vec![topic(LEDGER), topic(SCRATCH)]);
-                let metadata = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-                (self.coordinator, 12, metadata.into())
-            }
-            Step::Init => {
-                self.session = Some(cx.transactions().initializing(RAW_ID));
-                let init = InitProducerIdRequest { transactional_id: Some(transactional_id), ..init };
-                (self.coordinator, self.rng.below(6), init.into())
-            }
-            Step::Bump | Step::Zombie { initializes: true } => {
-                let (producer_id, producer_epoch) = self.producer_for(step);
-                let transactional_id = Some(transactional_id);
-                (
-                    self.coordinator,
-                    4,
-                    InitProducerIdRequest { transactional_id, producer_id, producer_epoch, ..init }.into(),
-                )
-            }
-            Step::Zombie { .. } => {
-                let mut end =
-                    EndTxnRequest { transactional_id, committed: self.rng.per_mille(500), ..Default::default() };
-                (end.producer_id, end.producer_epoch) = self.producer_for(step);
-                (self.coordinator, self.rng.below(6), end.into())
-            }
-            Step::InitIdempotent => {
-                (self.coordinator, 4, InitProducerIdRequest { transactional_id: None, ..init }.into())
-            }
-            Step::Add(name) => {
-                let (mut add, mut topic) = (AddPartitionsToTxnRequest::default(), TxnTopic::default());
-                (topic.name, topic.partitions) = (name.to_owned(), vec![0]);
-                (add.v3_and_below_transactional_id, add.v3_and_below_topics) = (transactional_id, vec![topic]);
-                (add.v3_and_below_producer_id, add.v3_and_below_producer_epoch) = self.producer;
-                (self.coordinator, self.rng.below(4), add.into())
-            }
-            Step::End { commits } => {
-                match self.transaction {
-                    Some(transaction) if commits => cx.transactions().committing(transaction),
-                    Some(transaction) => cx.transactions().aborting(transaction),
-                    None => {}
-                }
-                let end = EndTxnRequest { transactional_id, committed: commits, producer_id, producer_epoch };
-                (self.coordinator, self.rng.below(5), end.into())
-            }
-            Step::Write { .. } | Step::WriteUnchecked(_) | Step::WriteOvertaken | Step::WriteIdempotent => {
-                self.produce(step, any_broker, cx)
-            }
-            Step::RequestRecreation | Step::Sleep(_) => unreachable!("{step:?} sends no request"),
-        }
-    }
-
-    fn producer_for(&mut self, step: Step) -> (i64, i16) {
-        if step == Step::Bump { self.producer } else { self.fenced[self.rng.below(2) as usize] }
-    }
-
-    fn produce(&mut self, step: Step, any_broker: i32, cx: &mut WorkloadContext<'_>) -> (i32, u64, RequestBody) {
-        let topic = if let Step::WriteUnchecked(topic) = step { topic } else { LEDGER };
-        let sequence =
-            self.sequences.get(topic).copied().unwrap_or(0) - i32::from(step == Step::Write { reuses: true });
-        let (mut builder, transactional_id) = match (step, self.producer) {
-            (Step::WriteIdempotent, _) => (Builder::new().producer(ProducerId(self.idempotent_id), 0, 0), None),
-            (_, (id, epoch)) => {
-                (Builder::new().producer(ProducerId(id), epoch, sequence).transactional(), Some(RAW_ID))
-            }
+            Ending::Zombie { initializes: spec.id_expiration == 0 && rng.per_mille(600) }
+        } else {
+            Ending::Plain
         };
-        let mut value = Vec::new();
-        if let (Step::Write { .. }, Some(session)) = (step, self.session) {
-            let transaction = *self.transaction.insert(cx.transactions().begin(session));
-            self.value = cx.recorder.value();
-            cx.transactions().write(transaction, self.value, (LEDGER.to_owned(), 0), Content::Plain);
-            value.extend(self.value.to_be_bytes());
+        Plan { pause, reuses, recreation, evicts, commits, ending }
+    }
+
+    /// Runs one transaction, and returns the session for the next.
+    async fn transact(&mut self, session: Session, plan: Plan) -> Option<Session> {
+        self.sleep(plan.pause).await;
+        self.add_partition(LEDGER).await?;
+        let (transaction, error) = self.write_checked(session, plan.reuses).await?;
+        match error {
+            // Clients treat a duplicate as an acknowledgement without an offset.
+            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {}
+            ErrorCode::OutOfOrderSequenceNumber if plan.reuses => {
+                self.end(Some(transaction), false).await?;
+                return Some(session);
+            }
+            _ => return None,
         }
-        builder.push(cx.clocks.wall, None, Some(&value), &[]);
+        if let Some(pause) = plan.recreation {
+            self.recreate_scratch(pause).await?;
+        }
+        if plan.evicts {
+            self.evict_producers().await?;
+            self.sleep(self.settings.spec.pause).await;
+        }
+        if !matches!(plan.ending, Ending::Abandoned) {
+            self.end(Some(transaction), plan.commits).await?;
+        }
+        match plan.ending {
+            Ending::Plain => return Some(session),
+            Ending::Zombie { initializes } => return self.act_as_zombie(initializes).await,
+            // The pause gives the `timers` oracle time to miss the timeout.
+            Ending::Abandoned => self.sleep(self.settings.spec.timeout + 3 * SECOND).await,
+            Ending::LateBatch(pause) => {
+                self.sleep(pause).await;
+                self.write_unchecked(LEDGER).await?;
+                // The pause gives the monitor time to find a transaction that this batch has opened.
+                self.sleep(2 * SECOND).await;
+            }
+        }
+        self.start().await
+    }
+
+    /// Aborts a transaction and has its state evicted, while a batch waits on a connection of its own.
+    async fn overtake_batch(&mut self) -> Option<()> {
+        // The pauses are for the verification and for the marker.
+        let pause = self.rng.between(10_000, 60_000);
+        self.add_partition(LEDGER).await?;
+        let node = self.turn_for(self.leaders.get(LEDGER).copied()).await;
+        let body = self.transactional_batch(LEDGER, self.sequence(LEDGER), &[]);
+        let version = self.rng.between(3, 11) as i16;
+        // The other requests use the oldest connection.
+        self.process.connection_to(node);
+        self.overtaken.push(self.process.connect(node).request(version, &body));
+        self.process.shared(|shared| shared.transactions.overtaken = Some(RAW_ID));
+        self.sleep(1).await;
+        self.sleep(pause).await;
+        self.end(None, false).await?;
+        self.sleep(pause).await;
+        self.evict_producers().await?;
+        self.sleep(VERIFICATION_DELAY_MAX).await;
+        self.write_unchecked(LEDGER).await
+    }
+
+    async fn recreate_scratch(&mut self, pause: u64) -> Option<()> {
+        self.add_partition(SCRATCH).await?;
+        self.write_unchecked(SCRATCH).await?;
+        self.turn().await;
+        self.process.shared(|shared| shared.transactions.recreation_requested = true);
+        self.sleep(1).await;
+        self.sleep(pause).await;
+        self.find_leaders().await
+    }
+
+    /// Evicts every producer without an open transaction from the ledger, with one batch each of new producers.
+    async fn evict_producers(&mut self) -> Option<()> {
+        for _ in 0..=self.settings.capacity? {
+            let node = self.turn_for(self.coordinator).await;
+            let (id, _) = self.init_producer(node, 4, self.init_request(None)).await?;
+            let node = self.turn_for(self.leaders.get(LEDGER).copied()).await;
+            let body = self.batch(Builder::new().producer(ProducerId(id), 0, 0), None, LEDGER, &[]);
+            self.produce(node, body).await?;
+        }
+        Some(())
+    }
+
+    /// Raises its own epoch (KIP-360), starts as its own successor, and sends a request with one of the old epochs.
+    async fn act_as_zombie(&mut self, initializes: bool) -> Option<Session> {
+        let node = self.turn_for(self.coordinator).await;
+        let fenced = [self.identity, self.init_producer(node, 4, self.bump_request(self.identity)).await?];
+        let session = self.initialize().await?;
+        let node = self.turn_for(self.coordinator).await;
+        let (version, body) = if initializes {
+            let identity = fenced[self.rng.below(2) as usize];
+            (4, self.bump_request(identity).into())
+        } else {
+            let commits = self.rng.per_mille(500);
+            let identity = fenced[self.rng.below(2) as usize];
+            (self.rng.below(6), end_request(identity, commits))
+        };
+        let api = match self.request(node, version, body).await? {
+            ResponseBody::InitProducerId(response) if response.error_code == 0 => "InitProducerId",
+            ResponseBody::EndTxn(response) if response.error_code == 0 => "EndTxn",
+            _ => return Some(session),
+        };
+        let text = format!("{api} of a producer of {RAW_ID} succeeds after its successor has initialized");
+        let details = Details::new("PRODUCER_FENCED", "the request succeeds")
+            .about([Subject::TransactionalId(RAW_ID.to_owned())])
+            .fact(Fact::new(self.process.time(), &text));
+        let violation = DetailedViolation::new("zombie-write", format!("{text}."), details);
+        self.process.history(|history| history.report(violation));
+        None
+    }
+
+    async fn find_leaders(&mut self) -> Option<()> {
+        let node = self.turn_for(self.coordinator).await;
+        let topic = |name: &str| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
+        let topics = Some(vec![topic(LEDGER), topic(SCRATCH)]);
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        let ResponseBody::Metadata(response) = self.request(node, 12, request.into()).await? else { return None };
+        let leaders = response.topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.first()?.leader_id)));
+        self.leaders = leaders.filter(|(_, leader)| *leader > 0).collect();
+        Some(())
+    }
+
+    async fn initialize(&mut self) -> Option<Session> {
+        let node = self.turn_for(self.coordinator).await;
+        let session = self.process.with(|cx| cx.transactions().initializing(RAW_ID));
+        let version = self.rng.below(6);
+        self.identity = self.init_producer(node, version, self.init_request(Some(RAW_ID))).await?;
+        self.process.with(|cx| cx.transactions().initialized(session));
+        self.aborted = false;
+        self.sequences.clear();
+        Some(session)
+    }
+
+    fn init_request(&self, transactional_id: Option<&str>) -> InitProducerIdRequest {
+        InitProducerIdRequest {
+            transactional_id: transactional_id.map(str::to_owned),
+            transaction_timeout_ms: (self.settings.spec.timeout / 1_000) as i32,
+            ..Default::default()
+        }
+    }
+
+    fn bump_request(&self, (producer_id, producer_epoch): Identity) -> InitProducerIdRequest {
+        InitProducerIdRequest { producer_id, producer_epoch, ..self.init_request(Some(RAW_ID)) }
+    }
+
+    async fn init_producer(&mut self, node: i32, version: u64, request: InitProducerIdRequest) -> Option<Identity> {
+        match self.request(node, version, request.into()).await? {
+            ResponseBody::InitProducerId(it) if it.error_code == 0 => Some((it.producer_id, it.producer_epoch)),
+            _ => None,
+        }
+    }
+
+    async fn add_partition(&mut self, topic: &str) -> Option<()> {
+        let node = self.turn_for(self.coordinator).await;
+        let add = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: RAW_ID.to_owned(),
+            v3_and_below_producer_id: self.identity.0,
+            v3_and_below_producer_epoch: self.identity.1,
+            v3_and_below_topics: vec![TxnTopic { name: topic.to_owned(), partitions: vec![0] }],
+            ..Default::default()
+        };
+        let version = self.rng.below(4);
+        let ResponseBody::AddPartitionsToTxn(added) = self.request(node, version, add.into()).await? else {
+            return None;
+        };
+        (added.results_by_topic_v3_and_below[0].partitions[0].error_code == 0).then_some(())
+    }
+
+    /// Ends the open transaction. The checker knows it as `transaction` if it has a checked record.
+    async fn end(&mut self, transaction: Option<Transaction>, commits: bool) -> Option<()> {
+        let node = self.turn_for(self.coordinator).await;
+        match transaction {
+            Some(transaction) if commits => self.process.with(|cx| cx.transactions().committing(transaction)),
+            Some(transaction) => self.process.with(|cx| cx.transactions().aborting(transaction)),
+            None => {}
+        }
+        let version = self.rng.below(5);
+        let response = self.request(node, version, end_request(self.identity, commits)).await?;
+        if !matches!(response, ResponseBody::EndTxn(it) if it.error_code == 0) {
+            return None;
+        }
+        match transaction {
+            Some(transaction) if commits => self.process.with(|cx| cx.transactions().committed(transaction)),
+            _ => self.aborted = true,
+        }
+        Some(())
+    }
+
+    /// Writes a checked record to the ledger. If `reuses` is set, it has the sequence number of the previous one.
+    async fn write_checked(&mut self, session: Session, reuses: bool) -> Option<(Transaction, ErrorCode)> {
+        let node = self.turn_for(self.leaders.get(LEDGER).copied()).await;
+        let transaction = self.process.with(|cx| cx.transactions().begin(session));
+        let value = self.process.history(|history| history.value());
+        self.process.with(|cx| cx.transactions().write(transaction, value, (LEDGER.to_owned(), 0), Content::Plain));
+        let sequence = self.sequence(LEDGER) - i32::from(reuses);
+        let body = self.transactional_batch(LEDGER, sequence, &value.to_be_bytes());
+        let (error, offset) = self.produce(node, body).await?;
+        if error == ErrorCode::None {
+            self.process.with(|cx| cx.transactions().acknowledged(value, offset));
+            self.sequences.insert(LEDGER, sequence + 1);
+        }
+        Some((transaction, error))
+    }
+
+    /// Writes a record that no checker follows, and accepts any result.
+    async fn write_unchecked(&mut self, topic: &'static str) -> Option<()> {
+        let node = self.turn_for(self.leaders.get(topic).copied()).await;
+        let sequence = self.sequence(topic);
+        let (error, _) = self.produce(node, self.transactional_batch(topic, sequence, &[])).await?;
+        if error == ErrorCode::None {
+            self.sequences.insert(topic, sequence + 1);
+        }
+        Some(())
+    }
+
+    fn sequence(&self, topic: &str) -> i32 {
+        self.sequences.get(topic).copied().unwrap_or(0)
+    }
+
+    fn transactional_batch(&self, topic: &str, sequence: i32, value: &[u8]) -> RequestBody {
+        let (id, epoch) = self.identity;
+        self.batch(Builder::new().producer(ProducerId(id), epoch, sequence).transactional(), Some(RAW_ID), topic, value)
+    }
+
+    /// Builds a Produce request with one record.
+    fn batch(&self, mut builder: Builder, transactional_id: Option<&str>, topic: &str, value: &[u8]) -> RequestBody {
+        builder.push(self.process.with(|cx| cx.clocks.wall), None, Some(value), &[]);
         let partition_data = vec![PartitionProduceData { index: 0, records: Some(Records(vec![builder.build()])) }];
         let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
         let transactional_id = transactional_id.map(str::to_owned);
-        let produce = ProduceRequest { transactional_id, acks: -1, timeout_ms: 2_000, topic_data };
-        (self.leaders.get(topic).copied().unwrap_or(any_broker), self.rng.between(3, 11), produce.into())
+        ProduceRequest { transactional_id, acks: -1, timeout_ms: 2_000, topic_data }.into()
     }
 
-    /// Handles a response. Returns `None` if the producer must start again.
-    fn responded(&mut self, step: Step, response: ResponseBody, cx: &mut WorkloadContext<'_>) -> Option<()> {
-        match response {
-            ResponseBody::InitProducerId(it) if matches!(step, Step::Zombie { .. }) => {
-                check_fenced("InitProducerId", it.error_code, cx)?
-            }
-            ResponseBody::EndTxn(it) if matches!(step, Step::Zombie { .. }) => {
-                check_fenced("EndTxn", it.error_code, cx)?
-            }
-            ResponseBody::FindCoordinator(response) => self.coordinator = coordinator(&response)?,
-            ResponseBody::Metadata(response) => {
-                let leaders =
-                    response.topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.first()?.leader_id)));
-                self.leaders = leaders.filter(|(_, leader)| *leader > 0).collect();
-            }
-            ResponseBody::InitProducerId(response) if response.error_code != 0 => return None,
-            ResponseBody::InitProducerId(response) if step == Step::Init => {
-                cx.transactions().initialized(self.session?);
-                (self.producer, self.aborted) = ((response.producer_id, response.producer_epoch), false);
-                self.sequences.clear();
-                self.transaction = None;
-            }
-            ResponseBody::InitProducerId(response) if step == Step::Bump => {
-                self.fenced = [self.producer, (response.producer_id, response.producer_epoch)];
-            }
-            ResponseBody::InitProducerId(response) => self.idempotent_id = response.producer_id,
-            ResponseBody::AddPartitionsToTxn(response) => {
-                (response.results_by_topic_v3_and_below[0].partitions[0].error_code == 0).then_some(())?;
-            }
-            ResponseBody::Produce(response) => {
-                self.produced(step, &response.responses[0].partition_responses[0], cx)?
-            }
-            ResponseBody::EndTxn(response) if response.error_code != 0 => return None,
-            ResponseBody::EndTxn(_) => match (self.transaction.take(), step) {
-                (Some(transaction), Step::End { commits: true }) => cx.transactions().committed(transaction),
-                _ => self.aborted = true,
-            },
-            other => panic!("unexpected response for {step:?}: {other:?}"),
+    /// Sends a Produce request, and returns its error and its base offset.
+    async fn produce(&mut self, node: i32, body: RequestBody) -> Option<(ErrorCode, i64)> {
+        let version = self.rng.between(3, 11);
+        let ResponseBody::Produce(response) = self.request(node, version, body).await? else { return None };
+        let result = &response.responses[0].partition_responses[0];
+        Some((ErrorCode::from_code(result.error_code)?, result.base_offset))
+    }
+
+    /// Sends a request, for which the run must wait. The next turn follows its response.
+    async fn request(&mut self, node: i32, version: u64, body: RequestBody) -> Option<ResponseBody> {
+        self.process.set_unfinished(true);
+        let response = self.process.connection_to(node).request(version as i16, &body);
+        let Either::Left((response, timeout)) = select(response, self.process.wait(REQUEST_TIMEOUT)).await else {
+            return None;
+        };
+        self.timeout = Some(timeout);
+        self.next_turn = self.process.time() + 1;
+        response
+    }
+
+    /// Waits for the next turn, unless it has begun. Once the workload is draining, there is none.
+    async fn turn(&mut self) {
+        self.timeout = None;
+        self.process.set_unfinished(false);
+        self.process.rest_until(self.next_turn).await;
+        if self.process.is_draining() {
+            std::future::pending::<()>().await;
         }
-        Some(())
     }
 
-    fn produced(&mut self, step: Step, result: &PartitionProduceResponse, cx: &mut WorkloadContext<'_>) -> Option<()> {
-        match (step, ErrorCode::from_code(result.error_code)?) {
-            (Step::Write { reuses }, ErrorCode::None) => {
-                cx.transactions().acknowledged(self.value, result.base_offset);
-                *self.sequences.entry(LEDGER).or_default() += i32::from(!reuses);
-            }
-            // Clients treat this error as an acknowledgement without an offset.
-            (Step::Write { .. }, ErrorCode::DuplicateSequenceNumber) => {}
-            (Step::Write { reuses: true }, ErrorCode::OutOfOrderSequenceNumber) => {
-                self.steps = VecDeque::from([Step::End { commits: false }]);
-            }
-            (Step::Write { .. }, _) => return None,
-            (Step::WriteUnchecked(topic), ErrorCode::None) => *self.sequences.entry(topic).or_default() += 1,
-            _ => {}
-        }
-        Some(())
+    /// Waits for the turn of a request, and returns its receiver: the `known` one, or else any broker.
+    async fn turn_for(&mut self, known: Option<i32>) -> i32 {
+        self.turn().await;
+        let any_broker = self.rng.between(1, self.settings.brokers) as i32;
+        known.unwrap_or(any_broker)
     }
 
-    fn start_again(&mut self, cx: &mut WorkloadContext<'_>) {
-        self.connections.all().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
-        (self.steps, self.transaction, self.busy) = (START.into(), None, false);
-        cx.wake = Some(cx.now + 2 * RETRY_BACKOFF);
+    /// Uses a turn to delay the next one.
+    async fn sleep(&mut self, micros: u64) {
+        self.turn().await;
+        self.next_turn = self.process.time() + micros;
     }
 }
 
-impl Program for RawTransactions {
-    fn label(&self) -> String {
-        "transactional producer".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _incarnation: u64) -> Config {
-        self.connections.reset();
-        (self.steps, self.transaction, self.busy) = (START.into(), None, false);
-        self.config.clone()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.busy || !cx.shared.transactions.has_topics {
-            return self.start_again(cx);
-        }
-        if self.draining {
-            return;
-        }
-        if self.steps.is_empty() {
-            self.plan_transaction();
-        }
-        let delay = match self.steps.pop_front().expect("a transaction has steps") {
-            Step::Sleep(micros) => micros,
-            Step::RequestRecreation => {
-                cx.shared.transactions.recreation_requested = true;
-                1
-            }
-            Step::WriteOvertaken => {
-                let (node, version, body) = self.request(Step::WriteOvertaken, cx);
-                // The other requests use the oldest connection.
-                self.connections.get_or_open(node, &mut cx.net_effects);
-                let conn = self.connections.open(node, &mut cx.net_effects);
-                self.connections.send(conn, version as i16, &body, Step::WriteOvertaken, &mut cx.net_effects);
-                cx.shared.transactions.overtaken = Some(RAW_ID);
-                1
-            }
-            step => {
-                let (node, version, body) = self.request(step, cx);
-                let conn = self.connections.get_or_open(node, &mut cx.net_effects);
-                self.connections.send(conn, version as i16, &body, step, &mut cx.net_effects);
-                self.busy = true;
-                REQUEST_TIMEOUT
-            }
-        };
-        cx.wake = Some(cx.now + delay);
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for (step, response) in self.connections.handle(input, &mut cx.net_effects) {
-            if step != Step::WriteOvertaken && self.responded(step, response, cx).is_some() {
-                (self.busy, cx.wake) = (false, Some(cx.now + 1));
-            }
-        }
-        if self.busy && !self.connections.has_pending() {
-            self.start_again(cx);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program has no Kafka client that could complete {call:?}")
-    }
-
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.draining && !self.busy
-    }
-
-    fn waiting_for(&self) -> String {
-        "the response to a raw transactional request".to_owned()
-    }
+fn end_request((producer_id, producer_epoch): Identity, committed: bool) -> RequestBody {
+    EndTxnRequest { transactional_id: RAW_ID.to_owned(), committed, producer_id, producer_epoch }.into()
 }
