@@ -7,30 +7,23 @@
 use std::collections::BTreeMap;
 
 use tidelog_client::{
-    CallId, Config, Consumed, ConsumerGroupConfig, Failure, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec,
-    Operation, Outcome, Progress,
+    Config, Consumed, ConsumerGroupConfig, Failure, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec, Operation,
+    Outcome, Progress,
 };
+use tidelog_properties::transactions::Partition;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
 use crate::scenario::{ConsumerProtocolSpec, GroupSpec, Scenario};
 use crate::workload::incarnations::number;
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{CallResult, Process, Workload};
+use crate::workload::program::WorkloadContext;
+use crate::workload::shared_state::SharedState;
 use crate::workload::subscriptions::Subscriptions;
 
 /// The delay before a retry, in microseconds.
 const RETRY_BACKOFF: u64 = 100_000;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Call {
-    Isolate,
-    Subscribe,
-    Poll,
-    Commit,
-    Leave,
-    End,
-}
 
 /// Identifies a member within the scenario.
 #[derive(Clone, Debug)]
@@ -41,8 +34,28 @@ pub(super) struct MemberSlot {
     pub(super) nth: Option<u32>,
 }
 
-#[derive(Debug)]
-pub(super) struct GroupMember {
+pub(super) fn workload(scenario: &Scenario, slot: MemberSlot, config: Config, rng: Rng) -> Box<Workload> {
+    let spec = &scenario.groups[slot.group as usize];
+    let is_final = slot.nth.is_none();
+    let member = GroupMember {
+        spec: spec.clone(),
+        subscriptions: Subscriptions::new(scenario, slot.group),
+        slot,
+        consumer_protocol: scenario.variations.consumer_protocol,
+        topics: Vec::new(),
+        protocol: GroupProtocol::Classic,
+        rng,
+        is_subscribed: false,
+        was_denied: false,
+        ends: BTreeMap::new(),
+        has_read_all: false,
+        progress: Vec::new(),
+    };
+    let workload = Workload::new("group member", config, member, GroupMember::run).with_turns(spec.pause);
+    if is_final { workload } else { workload.until_drained() }
+}
+
+struct GroupMember {
     slot: MemberSlot,
     spec: GroupSpec,
     subscriptions: Subscriptions,
@@ -50,35 +63,144 @@ pub(super) struct GroupMember {
     /// The topics and the protocol of the latest subscription.
     topics: Vec<String>,
     protocol: GroupProtocol,
-    config: Config,
     rng: Rng,
-    pending: PendingCalls<Call>,
-    subscribed: bool,
+    is_subscribed: bool,
     /// Whether a login or a request was denied. That can end the membership, and later polls then return no records.
     was_denied: bool,
-    draining: bool,
     /// The end offset of each partition. Only the final member tracks them.
-    ends: BTreeMap<(String, i32), i64>,
+    ends: BTreeMap<Partition, i64>,
+    /// Whether the final member has reached those ends, and its audit is over.
+    has_read_all: bool,
     progress: Vec<Progress>,
 }
 
+/// The pause after a successful call in microseconds, or the failure of the call.
+type TurnResult = Result<u64, Failure>;
+
 impl GroupMember {
-    pub(super) fn new(scenario: &Scenario, slot: MemberSlot, config: Config, rng: Rng) -> Self {
-        Self {
-            spec: scenario.groups[slot.group as usize].clone(),
-            subscriptions: Subscriptions::new(scenario, slot.group),
-            slot,
-            consumer_protocol: scenario.variations.consumer_protocol,
-            topics: Vec::new(),
-            protocol: GroupProtocol::Classic,
-            config,
-            rng,
-            pending: PendingCalls::default(),
-            subscribed: false,
-            was_denied: false,
-            draining: false,
-            ends: BTreeMap::new(),
-            progress: Vec::new(),
+    async fn run(&mut self, process: Process) {
+        self.is_subscribed = false;
+        while self.is_subscribed || !self.is_stopping(&process) {
+            let pause = self.take_turn(&process).await.unwrap_or_else(|failure| {
+                self.on_failure(&failure);
+                RETRY_BACKOFF
+            });
+            if self.is_subscribed {
+                process.wait(pause).await;
+            } else if !self.is_stopping(&process) {
+                process.rest(pause).await;
+            }
+        }
+    }
+
+    fn is_stopping(&self, process: &Process) -> bool {
+        if self.slot.nth.is_some() { process.is_draining() } else { self.has_read_all }
+    }
+
+    async fn take_turn(&mut self, process: &Process) -> TurnResult {
+        let max_wait = Duration::from_millis(self.rng.between(10, 300));
+        // The final member must read the whole backlog before a deadline.
+        let max_records = if self.slot.nth.is_some() { self.rng.between(1, 200) as usize } else { 1_000 };
+        if let Some(partition) = process.shared(|shared| self.unknown_end(shared)) {
+            self.list_end(process, partition).await
+        } else if !self.is_subscribed {
+            self.subscribe(process).await
+        } else if std::mem::take(&mut self.was_denied) {
+            self.leave(process).await
+        } else if self.awaits_convergence(process) {
+            self.poll(process, max_records, max_wait).await
+        } else if self.is_stopping(process)
+            || self.is_outdated(process.time())
+            || (self.slot.nth.is_some() && self.rng.per_mille(self.spec.leaves))
+        {
+            self.leave(process).await
+        } else if self.rng.per_mille(self.spec.commits) {
+            self.waits_for(process, "a commit");
+            let result = process.call(Operation::Commit { at: None }).await;
+            self.draw_pause(&result)
+        } else {
+            self.poll(process, max_records, max_wait).await
+        }
+    }
+
+    /// Draws the usual pause after a call. Saved runs depend on one draw for each call, also if it remains unused.
+    fn draw_pause(&mut self, result: &CallResult) -> TurnResult {
+        let pause = self.rng.between(1, self.spec.pause);
+        result.as_ref().map(|_| pause).map_err(Failure::clone)
+    }
+
+    fn waits_for(&self, process: &Process, call: &str) {
+        let group = self.slot.group;
+        process.waits_for(match self.unread() {
+            Some((topic, partition)) => format!("the end of {topic}-{partition} in group-{group}"),
+            None => format!("the completion of {call} in group-{group}"),
+        });
+    }
+
+    fn on_failure(&mut self, failure: &Failure) {
+        let error = if let Failure::Definite { error, .. } = failure { Some(*error) } else { None };
+        // The member was fenced by another with the same instance id, or an earlier error already removed it from the
+        // group.
+        if matches!(error, Some(ErrorCode::FencedInstanceId | ErrorCode::InvalidRequest)) {
+            self.is_subscribed = false;
+        }
+        let is_denied = error == Some(ErrorCode::SaslAuthenticationFailed) || failure.is_unauthorized();
+        self.was_denied = self.is_subscribed && is_denied;
+    }
+
+    async fn list_end(&mut self, process: &Process, (topic, partition): Partition) -> TurnResult {
+        self.waits_for(process, "a ListOffsets call");
+        let result =
+            process.call(Operation::ListOffsets { topic: topic.clone(), partition, at: OffsetSpec::Latest }).await;
+        self.draw_pause(&result)?;
+        let Ok(Outcome::Offset { offset, .. }) = result else {
+            panic!("unexpected outcome for ListOffsets: {result:?}")
+        };
+        self.ends.extend(offset.map(|end| ((topic, partition), end.0)));
+        Ok(1)
+    }
+
+    async fn subscribe(&mut self, process: &Process) -> TurnResult {
+        self.waits_for(process, "a subscription");
+        let isolate = Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted };
+        let isolation = (!self.subscriptions.shared.is_empty()).then(|| process.call(isolate));
+        let subscription = process.call(self.subscription(process.time()));
+        // Saved runs number the turns, including one that passes during the subscription.
+        let _unused_turn = match isolation {
+            Some(isolation) => Some(process.wait(self.draw_pause(&isolation.await)?)),
+            None => None,
+        };
+        let result = subscription.await;
+        self.is_subscribed = result.is_ok();
+        self.draw_pause(&result)
+    }
+
+    async fn leave(&mut self, process: &Process) -> TurnResult {
+        self.waits_for(process, "an unsubscription");
+        let result = process.call(Operation::Unsubscribe { for_good: false }).await;
+        self.is_subscribed = false;
+        self.draw_pause(&result)?;
+        Ok(self.rng.between(1, self.spec.session))
+    }
+
+    async fn poll(&mut self, process: &Process, max_records: usize, max_wait: Duration) -> TurnResult {
+        self.waits_for(process, "a poll");
+        let result = process.call(Operation::Poll { max_records, max_wait }).await;
+        let pause = self.draw_pause(&result)?;
+        let Ok(Outcome::Polled { records, progress }) = result else {
+            panic!("unexpected outcome for a poll: {result:?}")
+        };
+        process.with(|cx| self.consume(&records, cx));
+        self.progress = progress;
+        if self.slot.nth.is_none() {
+            let topics = &self.subscriptions.shared;
+            self.has_read_all = self.unread().is_none()
+                && process.with(|cx| cx.shared.reader(&self.reader_name()).await_audit(topics, cx.user, cx.now));
+            Ok(1)
+        } else if self.rng.per_mille(self.spec.sleeps) && !self.awaits_convergence(process) {
+            Ok(self.spec.rebalance + self.spec.session)
+        } else {
+            Ok(pause)
         }
     }
 
@@ -97,16 +219,18 @@ impl GroupMember {
     }
 
     /// Whether the member must stay in its KIP-848 group after the faults, because a partition has no owner yet.
-    fn awaits_convergence(&self, cx: &mut WorkloadContext<'_>) -> bool {
-        let (true, GroupProtocol::Consumer, Some(nth)) = (self.draining, self.protocol, self.slot.nth) else {
+    fn awaits_convergence(&self, process: &Process) -> bool {
+        let (true, GroupProtocol::Consumer, Some(nth)) = (process.is_draining(), self.protocol, self.slot.nth) else {
             return false;
         };
-        let is_wanted = |(topic, _): &&(String, i32)| self.topics.contains(topic) && cx.shared.topic(topic).is_some();
-        let wanted: Vec<&(String, i32)> = self.subscriptions.lasting.iter().filter(is_wanted).collect();
-        let group = cx.shared.convergence.entry(self.slot.group).or_default();
-        group.assigned.insert(nth, self.progress.iter().map(|it| (it.topic.clone(), it.partition)).collect());
-        group.is_reached |= wanted.iter().all(|partition| group.assigned.values().flatten().any(|it| it == *partition));
-        !group.is_reached
+        process.shared(|shared| {
+            let is_wanted = |(topic, _): &&Partition| self.topics.contains(topic) && shared.topic(topic).is_some();
+            let wanted: Vec<&Partition> = self.subscriptions.lasting.iter().filter(is_wanted).collect();
+            let group = shared.convergence.entry(self.slot.group).or_default();
+            group.assigned.insert(nth, self.progress.iter().map(|it| (it.topic.clone(), it.partition)).collect());
+            group.is_reached |= wanted.iter().all(|wanted| group.assigned.values().flatten().any(|it| it == *wanted));
+            !group.is_reached
+        })
     }
 
     fn subscription(&mut self, now: u64) -> Operation {
@@ -152,132 +276,20 @@ impl GroupMember {
     }
 
     /// Returns a partition whose end offset the final member has yet to list.
-    fn unknown_end(&self, cx: &WorkloadContext<'_>) -> Option<(String, i32)> {
-        let lasting = |(topic, _): &(String, i32)| cx.shared.topic(topic).is_some_and(|topic| !topic.recreated);
-        let mut topic_partitions = cx.shared.partitions().into_iter().filter(lasting);
-        topic_partitions.find(|topic_partition| self.slot.nth.is_none() && !self.ends.contains_key(topic_partition))
+    fn unknown_end(&self, shared: &SharedState) -> Option<Partition> {
+        if self.slot.nth.is_some() {
+            return None;
+        }
+        let is_lasting = |(topic, _): &Partition| shared.topic(topic).is_some_and(|topic| !topic.recreated);
+        shared.partitions().into_iter().find(|partition| is_lasting(partition) && !self.ends.contains_key(partition))
     }
 
     /// Returns a partition that the final member has not read to its end.
-    fn unread(&self) -> Option<&(String, i32)> {
-        let behind = |(topic_partition, end): &(&(String, i32), &i64)| {
-            let at =
-                self.progress.iter().find(|at| (&at.topic, at.partition) == (&topic_partition.0, topic_partition.1));
+    fn unread(&self) -> Option<&Partition> {
+        let is_behind = |((topic, partition), end): &(&Partition, &i64)| {
+            let at = self.progress.iter().find(|at| at.topic == *topic && at.partition == *partition);
             at.is_none_or(|at| at.position.0 < **end)
         };
-        self.ends.iter().find(behind).map(|(topic_partition, _)| topic_partition)
-    }
-}
-
-impl Program for GroupMember {
-    fn label(&self) -> String {
-        "group member".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.pending, self.subscribed) = (PendingCalls::default(), false);
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !self.pending.is_idle() {
-            return;
-        }
-        let max_wait = Duration::from_millis(self.rng.between(10, 300));
-        // The final member must read the whole backlog before a deadline.
-        let max_records = if self.slot.nth.is_some() { self.rng.between(1, 200) as usize } else { 1_000 };
-        let (pending, operation) = if let Some((topic, partition)) = self.unknown_end(cx) {
-            (Call::End, Operation::ListOffsets { topic, partition, at: OffsetSpec::Latest })
-        } else if self.draining && !self.subscribed {
-            return;
-        } else if !self.subscribed {
-            if !self.subscriptions.shared.is_empty() {
-                let level = IsolationLevel::ReadCommitted;
-                self.pending.begin(Call::Isolate, Operation::SetIsolationLevel { level }, cx);
-            }
-            (Call::Subscribe, self.subscription(cx.now))
-        } else if std::mem::take(&mut self.was_denied) {
-            (Call::Leave, Operation::Unsubscribe { for_good: false })
-        } else if self.awaits_convergence(cx) {
-            (Call::Poll, Operation::Poll { max_records, max_wait })
-        } else if self.draining
-            || self.is_outdated(cx.now)
-            || (self.slot.nth.is_some() && self.rng.per_mille(self.spec.leaves))
-        {
-            (Call::Leave, Operation::Unsubscribe { for_good: false })
-        } else if self.rng.per_mille(self.spec.commits) {
-            (Call::Commit, Operation::Commit { at: None })
-        } else {
-            (Call::Poll, Operation::Poll { max_records, max_wait })
-        };
-        self.pending.begin(pending, operation, cx);
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        let pending = self.pending.end(call);
-        let mut pause = self.rng.between(1, self.spec.pause);
-        match (pending, result) {
-            (Call::Subscribe, Ok(Outcome::Subscribed)) => self.subscribed = true,
-            (Call::Leave, Ok(Outcome::Unsubscribed)) => {
-                self.subscribed = false;
-                pause = self.rng.between(1, self.spec.session);
-            }
-            (Call::Isolate, Ok(_)) | (Call::Commit, Ok(Outcome::Committed { .. })) => {}
-            (Call::Poll, Ok(Outcome::Polled { records, progress })) => {
-                self.consume(&records, cx);
-                self.progress = progress;
-                if self.slot.nth.is_none() {
-                    let reception = cx.shared.reader(&self.reader_name());
-                    self.draining =
-                        self.unread().is_none() && reception.await_audit(&self.subscriptions.shared, cx.user, cx.now);
-                    pause = 1;
-                } else if self.rng.per_mille(self.spec.sleeps) && !self.awaits_convergence(cx) {
-                    pause = self.spec.rebalance + self.spec.session;
-                }
-            }
-            (Call::End, Ok(Outcome::Offset { offset, .. })) => {
-                let topic_partition = self.unknown_end(cx).expect("the end offset of this partition was requested");
-                self.ends.extend(offset.map(|end| (topic_partition, end.0)));
-                pause = 1;
-            }
-            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
-            (pending, Err(failure)) => {
-                pause = RETRY_BACKOFF;
-                let ends = |error| matches!(error, ErrorCode::FencedInstanceId | ErrorCode::InvalidRequest);
-                // The member was fenced by another with the same instance id, or an earlier error already removed it
-                // from the group.
-                let gone = matches!(&failure, Failure::Definite { error, .. } if ends(*error));
-                self.subscribed &= !(gone || matches!(pending, Call::Subscribe | Call::Leave));
-                let is_rejected =
-                    matches!(failure, Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. });
-                self.was_denied = self.subscribed && (is_rejected || failure.is_unauthorized());
-            }
-        }
-        cx.wake = Some(cx.now + pause);
-    }
-
-    fn drain(&mut self) {
-        self.draining |= self.slot.nth.is_some();
-    }
-
-    fn idle(&self) -> bool {
-        self.draining && self.pending.is_idle() && !self.subscribed
-    }
-
-    fn waiting_for(&self) -> String {
-        let description = match (self.pending.first(), self.unread()) {
-            (None, None) => "nothing".to_owned(),
-            (_, Some((topic, partition))) => format!("the end of {topic}-{partition}"),
-            (Some(pending), None) => format!("the completion of {pending:?}"),
-        };
-        format!("{description} (member of group-{})", self.slot.group)
+        self.ends.iter().find(is_behind).map(|(partition, _)| partition)
     }
 }

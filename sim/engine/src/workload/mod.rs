@@ -37,6 +37,7 @@ mod rare_requests;
 mod raw_connections;
 mod raw_member;
 mod raw_producer;
+mod recorded_consumer;
 mod recovered_history;
 mod registry;
 mod registry_exchange;
@@ -107,26 +108,25 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         let mut config = client_config(scenario, "producer", &mut rng);
         apply_long_timeouts(programs.len(), &mut config);
         let unusual = producer::UnusualRecords::new(scenario, nth);
-        let producer = producer::Producer::new(spec.clone(), config, rng, unusual, scenario.expires_producers());
-        programs.push(Box::new(producer));
+        programs.push(producer::workload(spec.clone(), config, rng, unusual, scenario.expires_producers()));
     }
     for spec in &scenario.consumers {
         let mut rng = stream();
         let mut config = client_config(scenario, "consumer", &mut rng);
         let poll = timeouts.has(programs.len()).then_some(timeouts.poll);
         apply_long_timeouts(programs.len(), &mut config);
-        programs.push(Box::new(consumer::Consumer::new(spec.clone(), poll, config, rng)));
+        programs.push(consumer::workload(spec.clone(), poll, config, rng));
     }
     let mut rng = Rng::stream(scenario.seed, &[streams::WORKLOAD, OPERATOR]);
     let config = client_config(scenario, "operator", &mut rng);
-    programs.push(Box::new(operator::Operator::new(config, rng, scenario.older.then_some(scenario.versions().1))));
+    programs.push(operator::workload(config, rng, scenario.older.then_some(scenario.versions().1)));
     if scenario.inquiries > 0 {
         programs.push(rare_requests::workload(scenario));
     }
     if let Some(spec) = &scenario.changes {
         let mut rng = Rng::stream(scenario.seed, &[streams::CHANGES, 1]);
         let config = client_config(scenario, "curator", &mut rng);
-        programs.push(Box::new(topic_admin::TopicAdmin::new(scenario, spec.clone(), config, rng)));
+        programs.push(topic_admin::workload(scenario, spec.pause, config, rng));
     }
     programs.extend(scenario.table.iter().flat_map(|spec| compacted_topic_clients(scenario, spec)));
     for (nth, spec) in (1..).zip(&scenario.raw) {
@@ -189,7 +189,7 @@ fn group_clients(scenario: &Scenario, group: u32, spec: &GroupSpec, mutants: Mut
 
 /// Creates an operator that admits the brokers whose disks were replaced.
 pub(crate) fn operator(config: Config, rng: Rng) -> Box<dyn Program> {
-    Box::new(operator::Operator::new(config, rng, None))
+    operator::workload(config, rng, None)
 }
 
 /// Creates the Connect worker, if the scenario has one.
@@ -207,10 +207,10 @@ fn connect_worker(scenario: &Scenario, mutants: Mutants) -> Option<Box<dyn Progr
 fn compacted_topic_clients(scenario: &Scenario, spec: &TableSpec) -> [Box<dyn Program>; 2] {
     let mut rng = Rng::stream(scenario.seed, &[streams::TABLES, 1]);
     let config = client_config(scenario, "table-writer", &mut rng);
-    let writer = compacted_topic::Writer::new(scenario, spec.clone(), config, rng);
+    let writer = compacted_topic::writer(scenario, spec.clone(), config, rng);
     let mut rng = Rng::stream(scenario.seed, &[streams::TABLES, 2]);
     let config = client_config(scenario, "table-reader", &mut rng);
-    [Box::new(writer), Box::new(compacted_topic::Reader::new(scenario, spec.clone(), config, rng))]
+    [writer, compacted_topic::reader(scenario, spec.clone(), config, rng)]
 }
 
 fn group_member(scenario: &Scenario, slot: group_member::MemberSlot) -> Box<dyn Program> {
@@ -221,7 +221,7 @@ fn group_member(scenario: &Scenario, slot: group_member::MemberSlot) -> Box<dyn 
         // Like the final reader, the final member may have to read the whole log.
         config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(64 * 1024);
     }
-    Box::new(group_member::GroupMember::new(scenario, slot, config, rng))
+    group_member::workload(scenario, slot, config, rng)
 }
 
 /// Creates the final member of each group, which resumes from the committed offsets after all others have left.
@@ -237,7 +237,7 @@ pub(crate) fn write_probe(scenario: &Scenario) -> Box<dyn Program> {
     if scenario.patience.after_heal {
         scenario.patience.apply_long_timeouts(&mut config);
     }
-    Box::new(write_probe::WriteProbe::new(config, scenario.expires_producers()))
+    write_probe::workload(config, scenario.expires_producers())
 }
 
 /// Creates a write probe with long timeouts, for the liveness check with index `check`.
@@ -245,13 +245,13 @@ pub(crate) fn liveness_write_probe(scenario: &Scenario, check: usize) -> Box<dyn
     let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, check as u64, 1]);
     let mut config = client_config(scenario, "prober", &mut rng);
     scenario.patience.apply_long_timeouts(&mut config);
-    Box::new(write_probe::WriteProbe::new(config, scenario.expires_producers()))
+    write_probe::workload(config, scenario.expires_producers())
 }
 
 /// Creates the client of the liveness check that waits for compaction.
 pub(crate) fn compaction_check(scenario: &Scenario, check: usize) -> Box<dyn Program> {
     let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, check as u64, 6]);
-    Box::new(compacted_topic::CompactionCheck::new(client_config(scenario, "sweeper", &mut rng)))
+    compacted_topic::compaction_check(client_config(scenario, "sweeper", &mut rng))
 }
 
 /// Creates the client of the liveness check that creates, writes and deletes a topic.
@@ -267,18 +267,13 @@ pub(crate) fn topic_round_trip(scenario: &Scenario, check: usize) -> Box<dyn Pro
 pub(crate) fn invalid_requests(scenario: &Scenario, check: usize) -> Box<dyn Program> {
     let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, check as u64, 4]);
     let config = client_config(scenario, "novice", &mut rng);
-    Box::new(invalid_requests::InvalidRequests::new(scenario.brokers, config, rng))
+    invalid_requests::workload(scenario.brokers, config, rng)
 }
 
 /// Creates the client that compares the responses to `requests` random requests with the reference model.
 pub(crate) fn model_checker(scenario: &Scenario, requests: u32) -> Box<dyn Program> {
     let config = client_config(scenario, "examiner", &mut Rng::stream(scenario.seed, &[streams::MODEL_CHECK, 2]));
-    Box::new(model_check::ModelChecker::new(
-        scenario,
-        requests,
-        config,
-        Rng::stream(scenario.seed, &[streams::MODEL_CHECK, 1]),
-    ))
+    model_check::workload(scenario, requests, config, Rng::stream(scenario.seed, &[streams::MODEL_CHECK, 1]))
 }
 
 /// Creates the client of the liveness check that joins a group during a stalled rebalance.
@@ -296,7 +291,7 @@ pub(crate) fn long_poll_consumer(scenario: &Scenario, check: usize, wait: u64) -
     config.fetch_max_wait = Duration::from_micros(wait);
     // Every batch is larger than 50 bytes, so both values must complete a fetch equally fast.
     config.fetch_min_bytes = if rng.per_mille(500) { 50 } else { 1 };
-    Box::new(long_poll::LongPollConsumer::new(config, wait))
+    long_poll::workload(config, Duration::from_micros(wait))
 }
 
 /// Creates a new consumer that reads every partition from start to end.
@@ -308,5 +303,5 @@ pub(crate) fn final_reader(scenario: &Scenario) -> Box<dyn Program> {
     if scenario.patience.after_heal {
         scenario.patience.apply_long_timeouts(&mut config);
     }
-    Box::new(final_reader::FinalReader::new(config))
+    final_reader::workload(config)
 }

@@ -7,16 +7,18 @@
 
 mod draw;
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_properties::Stamp;
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
+use tidelog_client::Config;
+use tidelog_properties::DetailedViolation;
 use tidelog_properties::model::{Cluster, Exchange, Model};
 use tidelog_protocol::kafka::{RequestHeader, ResponseBody, decode_request, encode_request};
 use tidelog_protocol::rng::Rng;
 
 use self::draw::{GeneratedRequest, RequestGenerator};
-use super::raw_connections::RawConnections;
+use super::process::{Process, Workload};
 use crate::scenario::{SECOND, Scenario};
-use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::shared_state::{MODEL_CHECK_CLIENT_ID, ModelCheckResult};
 
 /// The interval between checks for a stable cluster, in microseconds.
@@ -28,165 +30,116 @@ const STABLE_TIMEOUT: u64 = 10 * SECOND;
 const RETRIES_MAX: u64 = 12;
 const RETRY_BACKOFF_STEP: u64 = 50_000;
 
-#[derive(Debug)]
-pub(super) struct ModelChecker {
-    config: Config,
+/// Why the check ends without a finding.
+struct Abort(&'static str);
+
+const DISCONNECTED: Abort = Abort("a connection was closed");
+
+pub(super) fn workload(scenario: &Scenario, requests: u32, config: Config, mut rng: Rng) -> Box<Workload> {
+    let generator = RequestGenerator::new(scenario, &mut rng);
+    let checker = ModelChecker { rng, generator, has_store: scenario.variations.tiering.is_some(), requests };
+    Workload::new("model checker", config, checker, ModelChecker::run).connecting_as(MODEL_CHECK_CLIENT_ID, 9092)
+}
+
+struct ModelChecker {
     rng: Rng,
     generator: RequestGenerator,
-    connections: RawConnections<()>,
-    /// `None` until the cluster is first stable.
-    model: Option<Model>,
     has_store: bool,
     requests: u32,
-    /// The number of responses that matched the model.
-    passed: u32,
-    /// The request that has not passed yet. `sent` and `retries` refer to it.
-    current: Option<GeneratedRequest>,
-    sent: u64,
-    /// When the last request was sent, and when its response arrived.
-    stamps: [Stamp; 2],
-    retries: u64,
-    /// The request and its response, until they are checked.
-    exchange: Option<Exchange>,
-    unstable_since: Option<u64>,
-    finished: bool,
 }
 
 impl ModelChecker {
-    pub(super) fn new(scenario: &Scenario, requests: u32, config: Config, mut rng: Rng) -> Self {
-        Self {
-            config,
-            generator: RequestGenerator::new(scenario, &mut rng),
-            rng,
-            connections: RawConnections::named(MODEL_CHECK_CLIENT_ID),
-            model: None,
-            has_store: scenario.variations.tiering.is_some(),
-            requests,
-            passed: 0,
-            current: None,
-            sent: 0,
-            stamps: Default::default(),
-            retries: 0,
-            exchange: None,
-            unstable_since: None,
-            finished: false,
-        }
-    }
-
-    /// Checks the last response and sends the next request. Returns the result if the model check has ended.
-    fn advance(&mut self, cx: &mut WorkloadContext<'_>) -> Option<ModelCheckResult> {
-        let Some(cluster) = cx.shared.model_check.cluster.take() else {
-            cx.wake = Some(cx.now + POLL_INTERVAL);
-            let late = cx.now > *self.unstable_since.get_or_insert(cx.now) + STABLE_TIMEOUT;
-            return late.then_some(ModelCheckResult::Aborted("the cluster did not become stable"));
+    async fn run(&mut self, process: Process) {
+        let result = match select(pin!(self.check_all(&process)), process.disconnection()).await {
+            Either::Left((result, _)) => result,
+            Either::Right(_) => Err(DISCONNECTED),
         };
-        if self.exchange.as_ref().is_some_and(|it| it.is_ahead_of(&cluster)) && cx.now < self.sent + STABLE_TIMEOUT {
-            cx.wake = Some(cx.now + POLL_INTERVAL);
-            return None;
-        }
-        self.unstable_since = None;
-        let model = self.model.get_or_insert_with(|| Model::new(cluster.clone()).with_store(self.has_store));
-        if !is_steady(model.cluster(), &cluster) {
-            return Some(ModelCheckResult::Aborted("a leader or the feature level has changed"));
-        }
-        if let Some(exchange) = self.exchange.take() {
-            let off_preferred_leader =
-                cluster.topics.values().flat_map(|(_, all)| all).any(|it| it.replicas[0] != it.leader);
-            match model.check_detailed(&exchange, cluster, self.stamps) {
-                Ok(()) => (self.current, self.retries, self.passed) = (None, 0, self.passed + 1),
-                Err((_, may_be_stale)) if may_be_stale && self.retries < RETRIES_MAX => {
-                    self.retries += 1;
-                    cx.wake = Some(cx.now + self.retries * RETRY_BACKOFF_STEP);
-                    return None;
-                }
-                Err(_) if off_preferred_leader => {
-                    return Some(ModelCheckResult::Aborted("a leadership transfer may be in progress"));
-                }
-                Err((violation, _)) => return Some(ModelCheckResult::Failed(*violation)),
-            }
-        }
-        if self.passed == self.requests {
-            return Some(ModelCheckResult::Passed);
-        }
-        let current = self.current.get_or_insert_with(|| self.generator.draw(model, &mut self.rng));
-        let conn = self.connections.get_or_open(current.node, &mut cx.net_effects);
-        self.connections.send(conn, current.version, &current.body, (), &mut cx.net_effects);
-        (self.sent, self.stamps[0]) = (cx.now, cx.recorder.stamp());
-        None
+        let result = result.unwrap_or_else(|Abort(why)| ModelCheckResult::Aborted(why));
+        process.close_connections();
+        process.shared(|shared| shared.model_check.result = Some(result));
     }
 
-    fn on_response(&mut self, mut response: ResponseBody, now: u64) {
-        // The model has no disks, so it reports their size as unknown.
-        if let ResponseBody::DescribeLogDirs(response) = &mut response {
-            for directory in &mut response.results {
-                (directory.total_bytes, directory.usable_bytes) = (-1, -1);
+    async fn check_all(&mut self, process: &Process) -> Result<ModelCheckResult, Abort> {
+        process.waits_for("a stable cluster");
+        let mut model = Model::new(stable_cluster(process, |_| false).await?).with_store(self.has_store);
+        for number in 1..=self.requests {
+            process.waits_for(format!("the response to request {number} of {} of the model check", self.requests));
+            let request = self.generator.draw(&model, &mut self.rng);
+            if let Some(violation) = check_request(process, &mut model, &request).await? {
+                return Ok(ModelCheckResult::Failed(violation));
             }
         }
-        let GeneratedRequest { node, version, body } = self.current.as_ref().expect("a request is in flight");
-        let header =
-            RequestHeader { api_key: body.api_key(), api_version: *version, correlation_id: 0, client_id: None };
-        let frame = encode_request(&header, body).concat().split_off(4);
-        let request = decode_request(frame.into()).expect("the broker decoded the same request");
-        self.exchange = Some(Exchange { node: *node, request, told: response, took_ms: (now - self.sent) / 1_000 });
-    }
-
-    fn end(&mut self, result: ModelCheckResult, cx: &mut WorkloadContext<'_>) {
-        self.connections.all().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
-        (self.finished, cx.shared.model_check.result) = (true, Some(result));
+        Ok(ModelCheckResult::Passed)
     }
 }
 
-/// Whether the feature level, the controller and the placement of all remaining partitions are unchanged.
-fn is_steady(before: &Cluster, after: &Cluster) -> bool {
+/// Sends a request, and returns the violation if its response does not match the model.
+async fn check_request(
+    process: &Process,
+    model: &mut Model,
+    request: &GeneratedRequest,
+) -> Result<Option<DetailedViolation>, Abort> {
+    let mut retries = 0;
+    loop {
+        let deadline = process.time() + STABLE_TIMEOUT;
+        let sent = process.history(|history| history.stamp());
+        let exchange = send(process, request).await?;
+        let received = process.history(|history| history.stamp());
+        process.wait(1).await;
+        let is_stale = |cluster: &Cluster| exchange.is_ahead_of(cluster) && process.time() < deadline;
+        let cluster = stable_cluster(process, is_stale).await?;
+        check_steady(model.cluster(), &cluster)?;
+        let off_preferred_leader =
+            cluster.topics.values().flat_map(|(_, all)| all).any(|it| it.replicas[0] != it.leader);
+        match model.check_detailed(&exchange, cluster, [sent, received]) {
+            Ok(()) => return Ok(None),
+            Err((_, may_be_stale)) if may_be_stale && retries < RETRIES_MAX => retries += 1,
+            Err(_) if off_preferred_leader => return Err(Abort("a leadership transfer may be in progress")),
+            Err((violation, _)) => return Ok(Some(*violation)),
+        }
+        process.wait(retries * RETRY_BACKOFF_STEP).await;
+        let cluster = stable_cluster(process, |_| false).await?;
+        check_steady(model.cluster(), &cluster)?;
+    }
+}
+
+async fn send(process: &Process, request: &GeneratedRequest) -> Result<Exchange, Abort> {
+    let GeneratedRequest { node, version, body } = request;
+    let sent_at = process.time();
+    let mut response = process.connection_to(*node).request(*version, body).await.ok_or(DISCONNECTED)?;
+    // The model has no disks, so it reports their size as unknown.
+    if let ResponseBody::DescribeLogDirs(response) = &mut response {
+        for directory in &mut response.results {
+            (directory.total_bytes, directory.usable_bytes) = (-1, -1);
+        }
+    }
+    let header = RequestHeader { api_key: body.api_key(), api_version: *version, correlation_id: 0, client_id: None };
+    let frame = encode_request(&header, body).concat().split_off(4);
+    let request = decode_request(frame.into()).expect("the broker decoded the same request");
+    Ok(Exchange { node: *node, request, told: response, took_ms: (process.time() - sent_at) / 1_000 })
+}
+
+/// Waits for a view of a stable cluster that is not stale. The simulator refreshes the view at each wake-up.
+async fn stable_cluster(process: &Process, is_stale: impl Fn(&Cluster) -> bool) -> Result<Cluster, Abort> {
+    let mut unstable_since = None;
+    loop {
+        if let Some(cluster) = process.shared(|shared| shared.model_check.cluster.take()) {
+            if !is_stale(&cluster) {
+                return Ok(cluster);
+            }
+        } else if process.time() > *unstable_since.get_or_insert(process.time()) + STABLE_TIMEOUT {
+            return Err(Abort("the cluster did not become stable"));
+        }
+        process.wait(POLL_INTERVAL).await;
+    }
+}
+
+/// Checks that the feature level, the controller and the placement of all remaining partitions are unchanged.
+fn check_steady(before: &Cluster, after: &Cluster) -> Result<(), Abort> {
     let mut topics = before.topics.iter();
     let same = topics.all(|(name, (_, placed))| after.topics.get(name).is_none_or(|(_, now)| now.starts_with(placed)));
-    same && before.controller == after.controller && before.level == after.level
-}
-
-impl Program for ModelChecker {
-    fn label(&self) -> String {
-        "model checker".to_owned()
+    if !same || before.controller != after.controller || before.level != after.level {
+        return Err(Abort("a leader or the feature level has changed"));
     }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !self.finished
-            && !self.connections.has_pending()
-            && let Some(result) = self.advance(cx)
-        {
-            self.end(result, cx);
-        }
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        if matches!(input, Input::Disconnected { .. }) && !self.finished {
-            return self.end(ModelCheckResult::Aborted("a connection was closed"), cx);
-        }
-        if let Some(((), response)) = self.connections.handle(input, &mut cx.net_effects).pop() {
-            self.stamps[1] = cx.recorder.stamp();
-            self.on_response(response, cx.now);
-            cx.wake = Some(cx.now + 1);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("a raw program has no Kafka client that could complete {call:?}");
-    }
-
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        self.finished
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("the response to request {} of {} of the model check", self.passed + 1, self.requests)
-    }
+    Ok(())
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_protocol::kafka::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, DescribeProducersRequest, DescribeTransactionsRequest,
     ListGroupsRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, ListTransactionsRequest,
@@ -14,8 +13,8 @@ use tidelog_protocol::kafka::messages::{
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 
-use super::program::{Program, WorkloadContext, client_config};
-use super::raw_connections::RawConnections;
+use super::process::{InFlight, Pending, Process, Workload};
+use super::program::{Program, client_config};
 use super::raw_member::{FETCH_VERSION, offset_fetch};
 use crate::random::streams;
 use crate::scenario::{SECOND, Scenario};
@@ -32,21 +31,16 @@ const LINGER: u64 = 9 * SECOND;
 /// The kind of a transactional id. The other kinds are the group types of ListGroups.
 const TRANSACTION: &str = "transaction";
 
-#[derive(Debug)]
 struct Observer {
     brokers: u32,
     expires_producers: bool,
-    config: Config,
     rng: Rng,
-    connections: RawConnections<()>,
     topics: Vec<TopicRequest>,
     /// The latest kind of each group and transactional id, by whether it is a group and by its name.
     kinds: BTreeMap<(bool, String), String>,
     rounds: u64,
     /// The earliest time at which it stops.
     stays_until: u64,
-    is_draining: bool,
-    has_stopped: bool,
 }
 
 pub(super) fn program(scenario: &Scenario) -> Option<Box<dyn Program>> {
@@ -59,22 +53,69 @@ pub(super) fn program(scenario: &Scenario) -> Option<Box<dyn Program>> {
         || scenario.transaction_spec().id_expiration > 0
         || scenario.groups.iter().any(|group| group.kept > 0)
         || scenario.topics.iter().any(|topic| topic.kept_ms > 0 || topic.kept_bytes > 0);
-    Some(Box::new(Observer {
-        stays_until: if expires_data && rng.per_mille(500) { scenario.chaos + LINGER } else { 0 },
+    let stays_until = if expires_data && rng.per_mille(500) { scenario.chaos + LINGER } else { 0 };
+    let config = client_config(scenario, CLIENT_ID, &mut rng);
+    let observer = Observer {
         brokers: scenario.brokers,
         expires_producers,
-        config: client_config(scenario, CLIENT_ID, &mut rng),
         rng,
-        connections: RawConnections::named(CLIENT_ID),
         topics: Vec::new(),
         kinds: BTreeMap::new(),
         rounds: 0,
-        is_draining: false,
-        has_stopped: false,
-    }))
+        stays_until,
+    };
+    let workload = Workload::new("monitoring client", config, observer, Observer::run);
+    Some(workload.connecting_as(CLIENT_ID, 9092).with_turns(PAUSE))
 }
 
 impl Observer {
+    async fn run(&mut self, process: Process) {
+        process.waits_for("the end of its observation");
+        let mut requests = InFlight::new();
+        while !process.is_draining() || process.time() < self.stays_until {
+            let mut pause = process.wait(self.rng.between(PAUSE / 2, 3 * PAUSE / 2));
+            if self.rounds.is_multiple_of(LISTING_ROUNDS) {
+                let node = self.rng.between(1, self.brokers.into()) as i32;
+                let body = MetadataRequest { topics: None, ..MetadataRequest::default() }.into();
+                requests.push((), send(&process, node, 12, &body));
+            }
+            for (version, body) in self.next_round() {
+                for node in 1..=self.brokers.cast_signed() {
+                    requests.push((), send(&process, node, version, &body));
+                }
+            }
+            self.rounds += 1;
+            while let Some(((), response)) = requests.next_before(&mut pause).await {
+                self.note_names(response);
+            }
+        }
+        process.close_connections();
+    }
+
+    /// Notes the topics, groups or transactional ids that a response lists.
+    fn note_names(&mut self, response: Option<ResponseBody>) {
+        match response {
+            Some(ResponseBody::Metadata(response)) => {
+                self.topics.clear();
+                for topic in response.topics.into_iter().filter(|topic| !topic.is_internal) {
+                    let partition_indexes = (0..topic.partitions.len() as i32).collect();
+                    self.topics.push(TopicRequest { name: topic.name.unwrap_or_default(), partition_indexes });
+                }
+            }
+            Some(ResponseBody::ListGroups(response)) => {
+                for group in response.groups {
+                    self.kinds.insert((true, group.group_id), group.group_type.to_lowercase());
+                }
+            }
+            Some(ResponseBody::ListTransactions(response)) => {
+                for transaction in response.transaction_states {
+                    self.kinds.insert((false, transaction.transactional_id), TRANSACTION.to_owned());
+                }
+            }
+            _ => {}
+        }
+    }
+
     fn names(&self, kind: &str) -> Option<Vec<String>> {
         let names: Vec<String> =
             self.kinds.iter().filter(|(_, it)| *it == kind).map(|(key, _)| key.1.clone()).collect();
@@ -124,94 +165,14 @@ impl Observer {
         }
         round
     }
-
-    fn send(&mut self, node: i32, version: i16, body: &RequestBody, cx: &mut WorkloadContext<'_>) {
-        let open = self.connections.to(node);
-        if open.len() > CONNECTIONS_MAX {
-            self.connections.close(open[0], &mut cx.net_effects);
-        }
-        let idle = self.connections.to(node).into_iter().find(|conn| self.connections.pending_on(*conn) == 0);
-        let conn = idle.unwrap_or_else(|| self.connections.open(node, &mut cx.net_effects));
-        self.connections.send(conn, version, body, (), &mut cx.net_effects);
-    }
 }
 
-impl Program for Observer {
-    fn label(&self) -> String {
-        "monitoring client".to_owned()
+/// Sends a request on a connection that has no other pending.
+fn send(process: &Process, node: i32, version: i16, body: &RequestBody) -> Pending<Option<ResponseBody>> {
+    let mut open = process.connections_to(node);
+    if open.len() > CONNECTIONS_MAX {
+        open.remove(0).close();
     }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.connections.reset();
-        self.config.clone()
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(PAUSE)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_draining && cx.now >= self.stays_until {
-            self.has_stopped = true;
-            return self.connections.close_all(&mut cx.net_effects);
-        }
-        cx.wake = Some(cx.now + self.rng.between(PAUSE / 2, 3 * PAUSE / 2));
-        if self.rounds.is_multiple_of(LISTING_ROUNDS) {
-            let node = self.rng.between(1, self.brokers.into()) as i32;
-            self.send(node, 12, &MetadataRequest { topics: None, ..MetadataRequest::default() }.into(), cx);
-        }
-        for (version, body) in self.next_round() {
-            (1..=self.brokers.cast_signed()).for_each(|node| self.send(node, version, &body, cx));
-        }
-        self.rounds += 1;
-    }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for ((), response) in self.connections.handle(input, &mut cx.net_effects) {
-            match response {
-                ResponseBody::Metadata(response) => {
-                    self.topics.clear();
-                    for topic in response.topics.into_iter().filter(|topic| !topic.is_internal) {
-                        let partition_indexes = (0..topic.partitions.len() as i32).collect();
-                        self.topics.push(TopicRequest { name: topic.name.unwrap_or_default(), partition_indexes });
-                    }
-                }
-                ResponseBody::ListGroups(response) => {
-                    for group in response.groups {
-                        self.kinds.insert((true, group.group_id), group.group_type.to_lowercase());
-                    }
-                }
-                ResponseBody::ListTransactions(response) => {
-                    for transaction in response.transaction_states {
-                        self.kinds.insert((false, transaction.transactional_id), TRANSACTION.to_owned());
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program makes no calls, but {call:?} completed");
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.has_stopped
-    }
-
-    fn waiting_for(&self) -> String {
-        "the end of its observation".to_owned()
-    }
+    let idle = open.into_iter().find(|connection| connection.pending_requests() == 0);
+    idle.unwrap_or_else(|| process.connect(node)).request(version, body)
 }

@@ -1,29 +1,25 @@
 //! A producer that writes records to random partitions of all topics.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use tidelog_client::{CallId, Config, Failure, Operation, Outcome, Record, SEQUENCE_BROKEN};
-use tidelog_properties::history::OpId;
+use tidelog_client::{Config, Failure, Kafka, Operation, Outcome, Record, SEQUENCE_BROKEN};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::random::streams;
 use crate::scenario::{ProducerSpec, Scenario, Variations};
 use crate::workload::history::SendOptions;
-use crate::workload::program::{Calls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{Process, Workload};
 
 /// The producer stops sending while this many records are unacknowledged.
 const WAITING_MAX: usize = 200;
 
-#[derive(Debug)]
-pub(super) struct Producer {
+struct Producer {
     spec: ProducerSpec,
-    config: Config,
+    /// Whether the Kafka client retries failed requests.
+    retries: bool,
     rng: Rng,
-    calls: Calls,
-    waiting: BTreeMap<CallId, OpId>,
-    draining: bool,
     unusual: UnusualRecords,
     /// Whether partitions expire producer state. If so, a retried record may be stored twice, and a delayed duplicate
     /// may break a sequence.
@@ -99,66 +95,80 @@ pub(super) fn record(value: u64, padding: u64, wall: tidelog_protocol::time::Tim
     }
 }
 
+pub(super) fn workload(
+    spec: ProducerSpec,
+    mut config: Config,
+    mut rng: Rng,
+    unusual: UnusualRecords,
+    producers_expire: bool,
+) -> Box<Workload> {
+    config.idempotent = spec.idempotent;
+    config.acks = spec.acks;
+    config.linger = Duration::from_micros(spec.linger);
+    config.max_in_flight = rng.between(1, 5) as usize;
+    if !spec.idempotent && rng.per_mille(500) {
+        config.retries = 0;
+    }
+    let pause = spec.pause;
+    let producer = Producer { spec, retries: config.retries > 0, rng, unusual, producers_expire };
+    Workload::new("producer", config, producer, Producer::run).until_drained().with_turns(pause)
+}
+
 impl Producer {
-    pub(super) fn new(
-        spec: ProducerSpec,
-        mut config: Config,
-        mut rng: Rng,
-        unusual: UnusualRecords,
-        producers_expire: bool,
-    ) -> Self {
-        config.idempotent = spec.idempotent;
-        config.acks = spec.acks;
-        config.linger = Duration::from_micros(spec.linger);
-        config.max_in_flight = rng.between(1, 5) as usize;
-        if !spec.idempotent && rng.per_mille(500) {
-            config.retries = 0;
-        }
-        Self {
-            spec,
-            config,
-            rng,
-            calls: Calls::default(),
-            waiting: BTreeMap::new(),
-            draining: false,
-            unusual,
-            producers_expire,
+    async fn run(&mut self, process: Process) {
+        process.waits_for(format!("the acknowledgement of its records with acks {}", self.spec.acks));
+        while !process.is_draining() {
+            if process.tasks() < WAITING_MAX {
+                let burst = if self.rng.per_mille(30) { self.rng.between(2, 20) } else { 1 };
+                (0..burst).for_each(|_| self.produce(&process));
+            }
+            process.rest(self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2).max(100)).await;
         }
     }
 
-    fn produce(&mut self, cx: &mut WorkloadContext<'_>) {
-        let partitions = cx.shared.partitions();
-        let Some((topic, partition)) = self.rng.pick(&partitions).cloned() else {
+    /// Sends a record, and spawns a task that records its result.
+    fn produce(&mut self, process: &Process) {
+        let partitions = process.shared(|shared| shared.partitions());
+        let Some((topic, mut partition)) = self.rng.pick(&partitions).cloned() else {
             return;
         };
-        let value = cx.recorder.value();
-        let burst = self.unusual.variations.bulk_files.map_or(0, |spec| spec.padding_at(cx.now));
+        let value = process.history(|history| history.value());
+        let burst = self.unusual.variations.bulk_files.map_or(0, |spec| spec.padding_at(process.time()));
         let padding = self.rng.below(u64::from(self.spec.padding) + burst + 1);
-        let stamp = self.unusual.stamp(&topic, cx.clocks.wall);
+        let stamp = self.unusual.stamp(&topic, process.now().wall);
         let mut record = record(value, padding, stamp, &mut self.rng);
         self.unusual.vary(&mut record);
-        let permanent = cx.shared.topic(&topic).filter(|known| !known.recreated);
-        let by_key = self.spec.keyed && permanent.is_some();
-        let mut partition = partition;
-        if let (true, Some(known)) = (by_key, permanent) {
+        let known = process.shared(|shared| shared.topic(&topic).cloned()).expect("the topic has a partition");
+        let by_key = self.spec.keyed && !known.recreated;
+        if by_key {
             let key = Bytes::from(format!("key-{}", self.rng.below(40)));
             partition = java_partition(&key, known.partitions);
             record.key = Some(key);
         }
+        let acks = self.spec.acks;
         let how = SendOptions {
             idempotent: self.spec.idempotent && !self.producers_expire,
-            acks: self.spec.acks,
+            acks,
             topic: &topic,
             partition,
-            may_repeat: (!self.spec.idempotent && self.config.retries > 0)
-                || (self.spec.idempotent && self.producers_expire),
+            may_repeat: if self.spec.idempotent { self.producers_expire } else { self.retries },
             by_key,
         };
-        let op = cx.recorder.send(&how, &record, value);
-        let call = self.calls.next_id();
-        self.waiting.insert(call, op);
-        let partition = (!by_key).then_some(partition);
-        cx.calls.push((call, Operation::Produce { topic, partition, record }));
+        let op = process.history(|history| history.send(&how, &record, value));
+        let call = process.call(Operation::Produce { topic, partition: (!by_key).then_some(partition), record });
+        let expects_gaps = self.spec.skips > 0 || self.producers_expire;
+        process.spawn(async move |process| {
+            let result = call.await;
+            process.history(|history| match result {
+                Ok(Outcome::Produced { partition, offset, .. }) => {
+                    history.assert_partition(op, partition);
+                    history.sent(op, offset.map(|offset| offset.0), acks);
+                }
+                Ok(other) => panic!("unexpected outcome for a produce call: {other:?}"),
+                Err(failure) if expects_gaps => history.fail(op, &mask_sequence_error(failure)),
+                Err(failure) => history.fail(op, &failure),
+            });
+        });
     }
 }
 
@@ -190,63 +200,4 @@ fn java_partition(key: &[u8], partitions: i32) -> i32 {
     }
     hash = (hash ^ (hash >> 13)).wrapping_mul(MIX);
     ((hash ^ (hash >> 15)) & 0x7fff_ffff) as i32 % partitions
-}
-
-impl Program for Producer {
-    fn label(&self) -> String {
-        "producer".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.waiting.clear();
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.draining {
-            return;
-        }
-        if self.waiting.len() < WAITING_MAX {
-            let burst = if self.rng.per_mille(30) { self.rng.between(2, 20) } else { 1 };
-            (0..burst).for_each(|_| self.produce(cx));
-        }
-        cx.wake = Some(cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2).max(100));
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        let Some(op) = self.waiting.remove(&call) else {
-            panic!("the client completed the unknown call {call:?}");
-        };
-        match result {
-            Ok(Outcome::Produced { partition, offset, .. }) => {
-                cx.recorder.assert_partition(op, partition);
-                cx.recorder.sent(op, offset.map(|offset| offset.0), self.spec.acks);
-            }
-            Ok(other) => panic!("unexpected outcome for a produce call: {other:?}"),
-            Err(failure) if self.spec.skips > 0 || self.producers_expire => {
-                cx.recorder.fail(op, &mask_sequence_error(failure))
-            }
-            Err(failure) => cx.recorder.fail(op, &failure),
-        }
-    }
-
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.draining && self.waiting.is_empty()
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("the acknowledgement of {} records (producer, acks {})", self.waiting.len(), self.spec.acks)
-    }
 }

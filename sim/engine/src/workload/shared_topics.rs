@@ -1,19 +1,20 @@
 //! Lets consumer groups and sink connectors read the topics of the other workloads, and checks what they receive.
 //!
 //! Such a *reader* consumes with `read_committed` and reports each offset to its [`Reception`]. Before it stops, an
-//! [`Auditor`] reads the same topics from the start. The reader must have received every record that they still hold,
+//! *auditor* reads the same topics from the start. The reader must have received every record that they still hold,
 //! and no record of an aborted transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_client::{CallId, Config, Failure, Outcome};
+use tidelog_client::Failure;
 use tidelog_properties::transactions::Partition;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
 use super::log_reader::{Log, LogReader};
-use super::program::{PendingCalls, Program, WorkloadContext, client_config, config_for_incarnation};
+use super::process::{Process, Workload};
+use super::program::{Program, WorkloadContext, client_config};
 use super::shared_state::Reception;
 use super::topic_names::{ACCOUNTS, LEDGER, LINES_TOPIC, MIRRORED_TOPIC, OUTPUT, ROWS_TOPIC, is_compacted};
 use crate::disturbances::Rule;
@@ -71,16 +72,57 @@ pub(super) fn program(scenario: &Scenario) -> Option<Box<dyn Program>> {
     }
     let config = client_config(scenario, "auditor", &mut Rng::stream(scenario.seed, &[streams::PAIRS, 1]));
     let config = LogReader::configure(config);
-    Some(Box::new(Auditor { config, faults_end: scenario.chaos, pending: PendingCalls::default(), read: None }))
+    // The run waits for the readers, and those wait for their audits.
+    let run = async |(): &mut (), process: Process| audit_readers(&process).await;
+    Some(Workload::new("auditor of shared topics", config, (), run).in_background())
 }
 
-#[derive(Debug)]
-struct Auditor {
-    config: Config,
-    faults_end: u64,
-    pending: PendingCalls<()>,
-    /// The current read, and the reader that it is for.
-    read: Option<(String, LogReader)>,
+async fn audit_readers(process: &Process) {
+    loop {
+        let pause = match process.shared(|shared| next_reader(&shared.readers)) {
+            Some((reader, topics)) => match read_logs(process, topics).await {
+                Ok(logs) if process.with(|cx| audit(&reader, &logs, cx)) => 1,
+                Ok(_) => READ_PAUSE,
+                Err(_) => IDLE_PAUSE,
+            },
+            None => process.with(|cx| cx.faults_end.saturating_sub(cx.now)).max(IDLE_PAUSE),
+        };
+        process.wait(pause).await;
+    }
+}
+
+/// Returns the waiting reader whose last comparison is the oldest, and its topics.
+fn next_reader(readers: &BTreeMap<String, Reception>) -> Option<(String, Vec<String>)> {
+    let waiting = readers.iter().filter(|(_, it)| !it.is_audited);
+    let (_, name, topics) = waiting.filter_map(|(name, it)| Some((it.compared_at, name, it.topics.as_ref()?))).min()?;
+    Some((name.clone(), topics.clone()))
+}
+
+async fn read_logs(process: &Process, topics: Vec<String>) -> Result<BTreeMap<Partition, Log>, Failure> {
+    let mut read = LogReader::new(topics);
+    while let Some(operation) = read.next() {
+        read.completed(process.call(operation).await?);
+        process.wait(1).await;
+    }
+    Ok(read.logs)
+}
+
+/// Compares what a reader has received with the logs. Returns whether its audit is over.
+fn audit(reader: &str, logs: &BTreeMap<Partition, Log>, cx: &mut WorkloadContext<'_>) -> bool {
+    let Reception { user, progressed_at, .. } = *cx.shared.reader(reader);
+    let is_overdue = cx.is_overdue(Rule::ReaderSkip, user, progressed_at, PROGRESS_TIMEOUT);
+    let reception = cx.shared.reader(reader);
+    reception.compared_at = cx.now;
+    let problem = compare(reception, logs);
+    reception.is_audited = is_overdue || problem.as_ref().is_none_or(|(rule, ..)| *rule == "aborted-read");
+    if !reception.is_audited {
+        return false;
+    }
+    cx.shared.count_work("shared_topics_audited", 1);
+    if let Some(problem) = problem {
+        cx.recorder.report(violation(reader, problem, cx.now));
+    }
+    true
 }
 
 /// Finds a record that the reader should not have received, or else one that it lacks. Returns the rule that it breaks.
@@ -122,68 +164,4 @@ fn violation(
         format!("A new consumer reads the partition, and compares it with what the {reader} received"),
     ));
     DetailedViolation::new(rule, message, details)
-}
-
-impl Program for Auditor {
-    fn label(&self) -> String {
-        "auditor of shared topics".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.pending, self.read) = Default::default();
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.read.is_none() {
-            let waiting = cx.shared.readers.iter().filter(|(_, it)| !it.is_audited);
-            let waiting = waiting.filter_map(|(name, it)| Some((it.compared_at, name, it.topics.as_ref()?)));
-            self.read = waiting.min().map(|(_, name, topics)| (name.clone(), LogReader::new(topics.clone())));
-        }
-        let Some((reader, read)) = &self.read else {
-            cx.wake = Some(self.faults_end.max(cx.now + IDLE_PAUSE));
-            return;
-        };
-        if let Some(operation) = read.next() {
-            return self.pending.begin((), operation, cx);
-        }
-        let Reception { user, progressed_at, .. } = *cx.shared.reader(reader);
-        let is_overdue = cx.is_overdue(Rule::ReaderSkip, user, progressed_at, PROGRESS_TIMEOUT);
-        let reception = cx.shared.reader(reader);
-        reception.compared_at = cx.now;
-        let problem = compare(reception, &read.logs);
-        reception.is_audited = is_overdue || problem.as_ref().is_none_or(|(rule, ..)| *rule == "aborted-read");
-        cx.wake = Some(cx.now + if reception.is_audited { 1 } else { READ_PAUSE });
-        if reception.is_audited {
-            cx.shared.count_work("shared_topics_audited", 1);
-            if let Some(problem) = problem {
-                cx.recorder.report(violation(reader, problem, cx.now));
-            }
-        }
-        self.read = None;
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        cx.wake = Some(cx.now + if result.is_ok() { 1 } else { IDLE_PAUSE });
-        match (&mut self.read, result) {
-            (Some((_, read)), Ok(outcome)) => read.completed(outcome),
-            _ => self.read = None,
-        }
-    }
-
-    fn drain(&mut self) {}
-
-    /// The readers wait for their audits.
-    fn idle(&self) -> bool {
-        true
-    }
-
-    fn waiting_for(&self) -> String {
-        "the records of the shared topics".to_owned()
-    }
 }

@@ -1,62 +1,112 @@
 //! Alters topics while other clients use them: deletes records, changes their retention and `segment.ms`, and adds
 //! partitions.
 
-use tidelog_client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome};
-use tidelog_properties::history::{self, Op, OpId, Which};
+use tidelog_client::{Config, Operation};
+use tidelog_properties::history::{self, Op, Which};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
+use super::process::{Process, Workload};
+use super::recorded_consumer::list_offset;
 use crate::random::streams;
-use crate::scenario::{ChangeSpec, Scenario, TopicSpec};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::scenario::{Scenario, TopicSpec};
 
 /// The workload does not grow a topic beyond this many partitions.
 const PARTITIONS_MAX: i32 = 6;
 
-#[derive(Debug)]
-enum Call {
-    /// Lists a partition's end offset, in order to delete records below it.
-    End(String, i32, OpId),
-    Delete(OpId),
-    Alter,
-    Grow(String, i32),
+pub(super) fn workload(scenario: &Scenario, pause: u64, mut config: Config, rng: Rng) -> Box<Workload> {
+    config.delivery_timeout = Duration::from_millis(4_000);
+    let alters_sizes = scenario.variations.alters_retention_bytes;
+    let admin = TopicAdmin {
+        pause,
+        topics: scenario.topics.iter().filter(|topic| topic.deletions == 0).cloned().collect(),
+        keyed: scenario.producers.iter().any(|producer| producer.keyed),
+        rng,
+        sizes: alters_sizes.then(|| Rng::stream(scenario.seed, &[streams::VARIATIONS, 3])),
+    };
+    Workload::new("topic admin", config, admin, TopicAdmin::run).until_drained().with_turns(pause)
 }
 
-#[derive(Debug)]
-pub(super) struct TopicAdmin {
-    spec: ChangeSpec,
+struct TopicAdmin {
+    /// The mean time between two changes, in microseconds.
+    pause: u64,
     topics: Vec<TopicSpec>,
     /// Whether any producer partitions by key. If so, no partitions are added, because keys would move.
     keyed: bool,
-    config: Config,
     rng: Rng,
     /// Draws the changes of `retention.bytes`, in runs that have them.
     sizes: Option<Rng>,
-    pending: PendingCalls<Call>,
-    draining: bool,
 }
 
 impl TopicAdmin {
-    pub(super) fn new(scenario: &Scenario, spec: ChangeSpec, mut config: Config, rng: Rng) -> Self {
-        config.delivery_timeout = Duration::from_millis(4_000);
-        Self {
-            spec,
-            topics: scenario.topics.iter().filter(|topic| topic.deletions == 0).cloned().collect(),
-            keyed: scenario.producers.iter().any(|producer| producer.keyed),
-            config,
-            rng,
-            sizes: scenario
-                .variations
-                .alters_retention_bytes
-                .then(|| Rng::stream(scenario.seed, &[streams::VARIATIONS, 3])),
-            pending: PendingCalls::default(),
-            draining: false,
+    async fn run(&mut self, process: Process) {
+        while !process.is_draining()
+            && let Some(spec) = self.rng.pick(&self.topics).cloned()
+        {
+            let Some(partitions) = process.shared(|shared| shared.topic(&spec.name).map(|it| it.partitions)) else {
+                process.rest(self.pause).await;
+                continue;
+            };
+            let pause = match self.rng.below(10) {
+                0 if !self.keyed && partitions < PARTITIONS_MAX => self.grow(&process, spec.name, partitions + 1).await,
+                0..5 => self.alter(&process, spec).await,
+                _ => self.delete_records(&process, spec.name, partitions).await,
+            };
+            process.rest(pause).await;
         }
     }
 
+    /// Draws the pause after a call. Each change returns that of its last call.
+    fn draw_pause(&mut self) -> u64 {
+        self.rng.between(self.pause / 2, self.pause * 3 / 2)
+    }
+
+    async fn grow(&mut self, process: &Process, name: String, partitions: i32) -> u64 {
+        process.waits_for(format!("a new partition of {name}"));
+        if process.call(Operation::CreatePartitions { name: name.clone(), partitions }).await.is_ok() {
+            process.shared(|shared| shared.count_work("topic_changed", 1));
+            process.shared(|shared| shared.grow(&name, partitions));
+        }
+        self.draw_pause()
+    }
+
+    async fn alter(&mut self, process: &Process, spec: TopicSpec) -> u64 {
+        process.waits_for(format!("a config change of {}", spec.name));
+        let configs = vec![self.draw_config(&spec)];
+        if process.call(Operation::AlterTopic { name: spec.name, configs }).await.is_ok() {
+            process.shared(|shared| shared.count_work("topic_changed", 1));
+        }
+        self.draw_pause()
+    }
+
+    /// Deletes all records of one partition except up to 199 of the newest.
+    async fn delete_records(&mut self, process: &Process, topic: String, partitions: i32) -> u64 {
+        let partition = self.rng.below(partitions.unsigned_abs().into()) as i32;
+        process.waits_for(format!("the deletion of records from {topic}-{partition}"));
+        let listed = list_offset(process, (topic.clone(), partition), Which::Latest).await;
+        let pause = self.draw_pause();
+        let Ok(end) = listed.map(Option::unwrap_or_default) else { return pause };
+        let before = end - self.rng.below(end.clamp(1, 200).unsigned_abs()) as i64;
+        if process.is_draining() || before <= 0 {
+            return pause;
+        }
+        // Saved runs number the turns, including one that passes during the deletion.
+        let _unused_turn = process.wait(pause);
+        let op =
+            process.history(|history| history.begin(Op::DeleteRecords { topic: topic.clone(), partition, before }));
+        match process.call(Operation::DeleteRecords { topic, partition, before: Some(Offset(before)) }).await {
+            Ok(_) => {
+                process.shared(|shared| shared.count_work("topic_changed", 1));
+                process.history(|history| history.end(op, history::Outcome::Done));
+            }
+            Err(failure) => process.history(|history| history.fail(op, &failure)),
+        }
+        self.draw_pause()
+    }
+
     /// Draws a config of the topic and its new value. `None` restores the default.
-    fn change(&mut self, spec: &TopicSpec) -> (String, Option<String>) {
+    fn draw_config(&mut self, spec: &TopicSpec) -> (String, Option<String>) {
         if let Some(rng) = self.sizes.as_mut().filter(|_| spec.kept_bytes > 0)
             && rng.per_mille(400)
         {
@@ -70,95 +120,5 @@ impl TopicAdmin {
         };
         let value = self.rng.per_mille(800).then(|| self.rng.between(least, most).to_string());
         (name.to_owned(), value)
-    }
-}
-
-impl Program for TopicAdmin {
-    fn label(&self) -> String {
-        "topic admin".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.pending = PendingCalls::default();
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn pause(&self) -> Option<u64> {
-        Some(self.spec.pause)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !self.pending.is_idle() || self.draining {
-            return;
-        }
-        let Some(spec) = self.rng.pick(&self.topics).cloned() else { return };
-        let Some(partitions) = cx.shared.topic(&spec.name).map(|topic| topic.partitions) else {
-            cx.wake = Some(cx.now + self.spec.pause);
-            return;
-        };
-        let name = spec.name.clone();
-        match self.rng.below(10) {
-            0 if !self.keyed && partitions < PARTITIONS_MAX => {
-                let partitions = partitions + 1;
-                self.pending.begin(
-                    Call::Grow(name.clone(), partitions),
-                    Operation::CreatePartitions { name, partitions },
-                    cx,
-                );
-            }
-            0..5 => {
-                let configs = vec![self.change(&spec)];
-                self.pending.begin(Call::Alter, Operation::AlterTopic { name, configs }, cx);
-            }
-            _ => {
-                let partition = self.rng.below(partitions.unsigned_abs().into()) as i32;
-                let op = cx.recorder.offsets(&name, partition, Which::Latest);
-                let operation = Operation::ListOffsets { topic: name.clone(), partition, at: OffsetSpec::Latest };
-                self.pending.begin(Call::End(name, partition, op), operation, cx);
-            }
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        let pending = self.pending.end(call);
-        cx.wake = Some(cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
-        if matches!(result, Ok(Outcome::Altered | Outcome::RecordsDeleted { .. })) {
-            cx.shared.count_work("topic_changed", 1);
-        }
-        match (pending, result) {
-            (Call::End(topic, partition, op), Ok(Outcome::Offset { offset, .. })) => {
-                let offset = offset.map(|offset| offset.0);
-                cx.recorder.end(op, history::Outcome::Offsets { offset, timestamp: None });
-                let end = offset.unwrap_or_default();
-                let before = end - self.rng.below(end.clamp(1, 200).unsigned_abs()) as i64;
-                if self.draining || before <= 0 {
-                    return;
-                }
-                let op = cx.recorder.begin(Op::DeleteRecords { topic: topic.clone(), partition, before });
-                let before = Some(Offset(before));
-                self.pending.begin(Call::Delete(op), Operation::DeleteRecords { topic, partition, before }, cx);
-            }
-            (Call::End(_, _, op), Err(failure)) | (Call::Delete(op), Err(failure)) => cx.recorder.fail(op, &failure),
-            (Call::Delete(op), Ok(Outcome::RecordsDeleted { .. })) => cx.recorder.end(op, history::Outcome::Done),
-            (Call::Grow(name, partitions), Ok(Outcome::Altered)) => cx.shared.grow(&name, partitions),
-            (Call::Alter, Ok(Outcome::Altered)) | (Call::Alter | Call::Grow(..), Err(_)) => {}
-            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
-        }
-    }
-
-    fn drain(&mut self) {
-        self.draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.draining && self.pending.is_idle()
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("{:?} (topic admin)", self.pending.first())
     }
 }

@@ -1,94 +1,53 @@
 //! Creates the topic of a service, which would create it with a limit on timestamps. The clocks of a run can be hours
 //! apart.
 
-use tidelog_client::{CallId, Config, Failure, Operation, Outcome};
+use tidelog_client::{Config, Failure, Operation};
 use tidelog_protocol::kafka::ErrorCode;
 
-use super::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use super::process::{Process, Workload};
 use crate::scenario::{SECOND, Scenario};
 
 /// The delay after a failed call, in microseconds.
 const RETRY_BACKOFF: u64 = SECOND / 5;
 
-#[derive(Debug)]
+/// Adds its topic to [`SharedServers::topics`](super::shared_state::SharedServers::topics) once the topic exists.
 pub(super) struct TopicCreator {
     name: &'static str,
-    operation: Operation,
-    config: Config,
-    pending: PendingCalls<()>,
+    partitions: i32,
+    pub(super) replication_factor: i16,
+    configs: Vec<(String, String)>,
 }
 
 impl TopicCreator {
-    /// Creates a program that adds `name` to [`SharedServers::topics`](super::shared_state::SharedServers::topics) once the
-    /// topic exists.
-    pub(super) fn new(
-        scenario: &Scenario,
-        (name, partitions): (&'static str, i32),
-        mut configs: Vec<(&str, String)>,
-        config: Config,
-    ) -> Self {
-        configs.push(("message.timestamp.after.max.ms", i64::MAX.to_string()));
-        let operation = Operation::CreateTopic {
-            name: name.to_owned(),
-            partitions,
-            replication_factor: scenario.brokers.min(3) as i16,
-            configs: configs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
-        };
-        Self { name, operation, config, pending: PendingCalls::default() }
+    pub(super) fn new(scenario: &Scenario, name: &'static str, partitions: i32, configs: Vec<(&str, String)>) -> Self {
+        let mut configs: Vec<_> = configs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        configs.push(("message.timestamp.after.max.ms".to_owned(), i64::MAX.to_string()));
+        Self { name, partitions, replication_factor: scenario.brokers.min(3) as i16, configs }
     }
 
-    pub(super) fn set_replication_factor(&mut self, replicas: i16) {
-        if let Operation::CreateTopic { replication_factor, .. } = &mut self.operation {
-            *replication_factor = replicas;
-        }
-    }
-}
-
-impl Program for TopicCreator {
-    fn label(&self) -> String {
-        format!("creator of {}", self.name)
+    /// The run does not wait for this workload, because the service's own workload waits for the topic.
+    pub(super) fn into_workload(self, config: Config) -> Box<Workload> {
+        Workload::new(format!("creator of {}", self.name), config, self, Self::run).in_background()
     }
 
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        self.pending = PendingCalls::default();
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if cx.shared.servers.topics.contains(self.name) {
-            return;
-        }
-        // A broker was lost before it registered. Converters would wait forever for a registry without its topic.
-        if let (true, Operation::CreateTopic { replication_factor, .. }) =
-            (cx.shared.has_few_replicas(), &mut self.operation)
-        {
-            *replication_factor = 2.min(*replication_factor);
-        }
-        self.pending.begin((), self.operation.clone(), cx);
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        match result {
-            Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {
-                cx.shared.servers.topics.insert(self.name);
+    async fn run(&mut self, process: Process) {
+        while !process.shared(|shared| shared.servers.topics.contains(self.name)) {
+            // A broker was lost before it registered. Converters would wait forever for a registry without its topic.
+            if process.shared(|shared| shared.has_few_replicas()) {
+                self.replication_factor = self.replication_factor.min(2);
             }
-            Err(_) => cx.wake = Some(cx.now + RETRY_BACKOFF),
+            let create = Operation::CreateTopic {
+                name: self.name.to_owned(),
+                partitions: self.partitions,
+                replication_factor: self.replication_factor,
+                configs: self.configs.clone(),
+            };
+            match process.call(create).await {
+                Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {
+                    process.shared(|shared| shared.servers.topics.insert(self.name));
+                }
+                Err(_) => process.wait(RETRY_BACKOFF).await,
+            }
         }
-    }
-
-    fn drain(&mut self) {}
-
-    /// The service's own workload waits for the topic.
-    fn idle(&self) -> bool {
-        true
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("the creation of {}", self.name)
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         losses: Vec::new(),
     };
     let creator = client_config(scenario, "proxy-setup", &mut stream(4));
-    vec![Box::new(host), Box::new(TopicCreator::new(scenario, (TOPIC, PARTITIONS), Vec::new(), creator))]
+    vec![Box::new(host), TopicCreator::new(scenario, TOPIC, PARTITIONS, Vec::new()).into_workload(creator)]
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

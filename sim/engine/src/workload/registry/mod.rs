@@ -79,7 +79,7 @@ pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         absence_at: (spec.absence > 0).then(|| scenario.chaos.saturating_sub(spec.absence)),
     };
     let creator = client_config(scenario, "registry-setup", &mut stream(5));
-    vec![Box::new(host), Box::new(TopicCreator::new(scenario, (DEFAULT_TOPIC, 1), configs, creator))]
+    vec![Box::new(host), TopicCreator::new(scenario, DEFAULT_TOPIC, 1, configs).into_workload(creator)]
 }
 
 #[derive(Debug)]

@@ -37,10 +37,11 @@ pub(crate) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>
     let expires = scenario.variations.tiering.is_some();
     let retention = [("retention.bytes", "1000".to_owned()), ("segment.ms", "300".to_owned())];
     let configs = if expires { retention.to_vec() } else { Vec::new() };
-    let mut creator = TopicCreator::new(scenario, (RECOVERED_TOPIC, 1), configs, config.clone());
+    let mut creator = TopicCreator::new(scenario, RECOVERED_TOPIC, 1, configs);
     if let Some(replicas) = scenario.expendable_replicas() {
-        creator.set_replication_factor(replicas.into());
+        creator.replication_factor = replicas.into();
     }
+    let creator = creator.into_workload(config.clone());
     let writer = Writer {
         acknowledged: Vec::new(),
         reported: Vec::new(),
@@ -48,7 +49,7 @@ pub(crate) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>
         has_clients: scenario.recovers_coordinators(),
         expires,
     };
-    [Box::new(creator), Workload::new(format!("writer of {RECOVERED_TOPIC}"), config, writer, Writer::run)]
+    [creator, Workload::new(format!("writer of {RECOVERED_TOPIC}"), config, writer, Writer::run)]
 }
 
 struct Writer {
