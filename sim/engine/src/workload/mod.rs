@@ -34,7 +34,6 @@ mod producer;
 pub(crate) mod program;
 pub(crate) mod proxy;
 mod rare_requests;
-mod raw_connections;
 mod raw_member;
 mod raw_producer;
 mod recorded_consumer;

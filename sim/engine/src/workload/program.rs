@@ -1,9 +1,7 @@
 //! The interface between the simulator and a workload.
 //!
-//! A [`Program`] issues calls to a Kafka client and receives their results. A raw program speaks the Kafka protocol
-//! itself instead.
-
-use std::collections::BTreeMap;
+//! A [`Program`] reacts to one event at a time. The hosts of event-driven services implement it. Other clients are
+//! async functions, which [`Workload`](super::process::Workload) runs as programs.
 
 use tidelog_client::{CallId, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_properties::Transactions;
@@ -182,60 +180,5 @@ pub(crate) fn conn_of(input: &mut Input) -> &mut u64 {
         | Input::Rejected { conn, .. }
         | Input::Disconnected { conn } => conn,
         Input::Wake | Input::Call { .. } | Input::Calls(_) => unreachable!("a raw program receives only network input"),
-    }
-}
-
-/// Allocates call ids.
-#[derive(Debug, Default)]
-pub(crate) struct Calls {
-    next: u64,
-}
-
-impl Calls {
-    pub(crate) fn next_id(&mut self) -> CallId {
-        self.next += 1;
-        CallId(self.next)
-    }
-}
-
-/// The pending calls of a program, each with a tag that describes its purpose.
-#[derive(Debug)]
-pub(crate) struct PendingCalls<T> {
-    calls: Calls,
-    out: BTreeMap<CallId, T>,
-}
-
-impl<T> Default for PendingCalls<T> {
-    fn default() -> Self {
-        Self { calls: Calls::default(), out: BTreeMap::new() }
-    }
-}
-
-impl<T> PendingCalls<T> {
-    /// Issues a call.
-    pub(crate) fn begin(&mut self, tag: T, operation: Operation, cx: &mut WorkloadContext<'_>) {
-        let call = self.calls.next_id();
-        self.out.insert(call, tag);
-        cx.calls.push((call, operation));
-    }
-
-    /// Removes a completed call and returns its tag. Panics if the call is not pending, because the client must
-    /// complete each call exactly once.
-    pub(crate) fn end(&mut self, call: CallId) -> T {
-        self.out.remove(&call).unwrap_or_else(|| panic!("the client completed the unknown call {call:?}"))
-    }
-
-    /// Abandons all pending calls after the process was killed, and returns their tags.
-    pub(crate) fn forget(&mut self) -> impl Iterator<Item = T> {
-        std::mem::take(&mut self.out).into_values()
-    }
-
-    pub(crate) fn is_idle(&self) -> bool {
-        self.out.is_empty()
-    }
-
-    /// Returns the tag of the oldest pending call.
-    pub(crate) fn first(&self) -> Option<&T> {
-        self.out.values().next()
     }
 }

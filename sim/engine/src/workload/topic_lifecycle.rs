@@ -13,7 +13,7 @@ use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, Scenario, TopicSpec};
 use crate::workload::incarnations::label;
-use crate::workload::program::{Calls, Program, WorkloadContext};
+use crate::workload::program::{Program, WorkloadContext};
 
 /// The delay before a retry, in microseconds.
 const RETRY_BACKOFF: u64 = 300_000;
@@ -53,7 +53,7 @@ const REPLICATION_RETRIES_MAX: u32 = 40;
 pub(super) struct TopicLifecycle {
     config: Config,
     rng: Rng,
-    calls: Calls,
+    last_call: u64,
     topics: Vec<TopicState>,
     pending: BTreeMap<CallId, (usize, OpId)>,
     /// The number of `INVALID_REPLICATION_FACTOR` errors so far. `None` if the run cannot lose a broker.
@@ -85,7 +85,7 @@ impl TopicLifecycle {
             config,
             topics: topics.collect(),
             rng,
-            calls: Calls::default(),
+            last_call: 0,
             pending: BTreeMap::new(),
             replication_failures,
             default_replication: scenario.brokers == 1,
@@ -163,7 +163,8 @@ impl TopicLifecycle {
     }
 
     fn call_client(&mut self, at: usize, op: OpId, operation: Operation, cx: &mut WorkloadContext<'_>) {
-        let call = self.calls.next_id();
+        self.last_call += 1;
+        let call = CallId(self.last_call);
         self.pending.insert(call, (at, op));
         cx.calls.push((call, operation));
     }

@@ -8,12 +8,9 @@ use tidelog_client::{CallId, Client, Config, Effect, Input, Operation};
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::{Instant, Now};
 
+use super::raw::{RAW_IDS, RawConnections};
 use super::{CallResult, Pending, Process};
 use crate::workload::program::conn_of;
-use crate::workload::raw_connections::RawConnections;
-
-/// The ids of raw connections follow this one. Those of the further clients lie below it.
-const RAW_IDS: u64 = CONN_IDS << 16;
 
 /// Receives the response to a request, or `None` if its connection closes first.
 type ResponseSender = Sender<Option<ResponseBody>>;
@@ -149,7 +146,7 @@ type ClientEntry = (Link, BTreeMap<CallId, Sender<CallResult>>);
 
 /// The raw connections and the further clients of one incarnation.
 pub(super) struct Network {
-    raw: RawConnections<()>,
+    raw: RawConnections,
     /// The connection of each request without a response, oldest first.
     requests: Vec<(u64, ResponseSender)>,
     /// Whether a request has ended without a response since the last [`Network::flush`].
@@ -165,9 +162,8 @@ pub(super) struct Network {
 impl Network {
     /// Raw connections go to `port`, and their requests carry `client_id`.
     pub(super) fn new(client_id: &'static str, port: u16) -> Self {
-        let raw = RawConnections::named(client_id).on_port(port).with_ids_after(RAW_IDS);
         Self {
-            raw,
+            raw: RawConnections::new(client_id, port),
             requests: Vec::new(),
             has_lost_requests: false,
             disconnections: Vec::new(),

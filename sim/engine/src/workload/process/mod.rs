@@ -10,6 +10,7 @@ mod connections;
 mod executor;
 mod in_flight;
 mod mailbox;
+mod raw;
 #[cfg(test)]
 mod tests;
 

@@ -78,8 +78,8 @@ fn process_exits_after_the_pause_of_its_last_result() {
         panic!("the function has continued instead of exiting");
     });
     let [first, second] = step(0, |cx| it.wake(cx)).calls[..] else { panic!("two calls") };
-    assert_eq!(step(10, |cx| it.completed(second, Ok(Outcome::Done), cx)).wake, Some(60));
-    assert_eq!(step(20, |cx| it.completed(first, Ok(Outcome::Done), cx)).wake, Some(70));
+    assert_eq!(step(10, |cx| it.completed(second, Ok(Outcome::Assigned { progress: Vec::new() }), cx)).wake, Some(60));
+    assert_eq!(step(20, |cx| it.completed(first, Ok(Outcome::Assigned { progress: Vec::new() }), cx)).wake, Some(70));
     step(70, |cx| it.wake(cx));
     assert_eq!(it.exits_for(), Some(500));
 }

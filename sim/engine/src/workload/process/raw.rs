@@ -1,16 +1,16 @@
-//! Connections for workloads that speak the Kafka protocol directly, without a Kafka client.
-//!
-//! Each request carries a tag that is returned with its response. There is no handshake, timeout or retry: those are up
-//! to the workload. Only the tags are generic, so all workloads share the code for the connections.
+//! Encodes the requests and decodes the responses on the raw connections of a process.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
+use tidelog_client::link::CONN_IDS;
 use tidelog_client::{Effect, Input};
 use tidelog_protocol::kafka::{
     ApiKey, FrameReader, RequestBody, RequestHeader, ResponseBody, decode_response, encode_request,
 };
+
+/// The ids of raw connections follow this one. Those of a process's Kafka clients lie below it.
+pub(super) const RAW_IDS: u64 = CONN_IDS << 16;
 
 #[derive(Debug)]
 struct PendingRequest {
@@ -30,80 +30,21 @@ struct Connection {
     unsent: Vec<Bytes>,
 }
 
-/// A set of connections to brokers. `A` is the type of the request tags.
+/// A set of connections to brokers.
 #[derive(Debug)]
-pub(super) struct RawConnections<A> {
-    connections: Connections,
-    /// The connection and the tag of each request without a response, oldest first.
-    tags: Vec<(u64, A)>,
-}
-
-/// The part of [`RawConnections`] that does not depend on the tags.
-#[derive(Debug)]
-pub(super) struct Connections {
+pub(super) struct RawConnections {
     connections: BTreeMap<u64, Connection>,
     last: u64,
     client_id: &'static str,
     port: u16,
 }
 
-impl<A> RawConnections<A> {
-    pub(super) fn new() -> Self {
-        Self::named("raw")
+impl RawConnections {
+    /// Creates an empty set whose connections go to `port`, and whose requests carry `client_id`.
+    pub(super) fn new(client_id: &'static str, port: u16) -> Self {
+        Self { connections: BTreeMap::new(), last: RAW_IDS, client_id, port }
     }
 
-    /// Creates an empty set whose requests carry this client id.
-    pub(super) fn named(client_id: &'static str) -> Self {
-        Self {
-            connections: Connections { connections: BTreeMap::new(), last: 0, client_id, port: 9092 },
-            tags: Vec::new(),
-        }
-    }
-
-    pub(super) fn on_port(mut self, port: u16) -> Self {
-        self.connections.port = port;
-        self
-    }
-
-    /// The first connection gets the id that follows `id`.
-    pub(super) fn with_ids_after(mut self, id: u64) -> Self {
-        self.connections.last = id;
-        self
-    }
-
-    /// Sends a request. Responses arrive in request order.
-    pub(super) fn send(&mut self, conn: u64, api_version: i16, body: &RequestBody, tag: A, out: &mut Vec<Effect>) {
-        self.connections.transmit(conn, api_version, body, out);
-        self.tags.push((conn, tag));
-    }
-
-    /// Handles a network event, and returns the responses that it completes.
-    pub(super) fn handle(&mut self, input: Input, out: &mut Vec<Effect>) -> Vec<(A, ResponseBody)> {
-        let mut tagged = Vec::new();
-        for (conn, response) in self.connections.receive(input, out) {
-            let at = self.tags.iter().position(|(of, _)| *of == conn).expect("every request has a tag");
-            tagged.push((self.tags.remove(at).1, response));
-        }
-        self.tags.retain(|(conn, _)| self.connections.pending_on(*conn) > 0);
-        tagged
-    }
-}
-
-impl<A> Deref for RawConnections<A> {
-    type Target = Connections;
-
-    fn deref(&self) -> &Connections {
-        &self.connections
-    }
-}
-
-impl<A> DerefMut for RawConnections<A> {
-    fn deref_mut(&mut self) -> &mut Connections {
-        &mut self.connections
-    }
-}
-
-impl Connections {
     /// Returns the connections to a broker, oldest first.
     pub(super) fn to(&self, node: i32) -> Vec<u64> {
         self.connections.iter().filter(|(_, connection)| connection.node == node).map(|(conn, _)| *conn).collect()
@@ -130,10 +71,6 @@ impl Connections {
         }
     }
 
-    pub(super) fn close_all(&mut self, out: &mut Vec<Effect>) {
-        self.all().into_iter().for_each(|conn| self.close(conn, out));
-    }
-
     /// Returns the number of requests on a connection that wait for their responses.
     pub(super) fn pending_on(&self, conn: u64) -> usize {
         self.connections.get(&conn).map_or(0, |connection| connection.waiting.len())
@@ -142,16 +79,6 @@ impl Connections {
     /// Returns the ids of all connections, oldest first.
     pub(super) fn all(&self) -> Vec<u64> {
         self.connections.keys().copied().collect()
-    }
-
-    /// Discards all connections after the process was killed.
-    pub(super) fn reset(&mut self) {
-        self.connections.clear();
-    }
-
-    /// Whether any request is waiting for its response.
-    pub(super) fn has_pending(&self) -> bool {
-        self.connections.values().any(|connection| !connection.waiting.is_empty())
     }
 
     pub(super) fn transmit(&mut self, conn: u64, api_version: i16, body: &RequestBody, out: &mut Vec<Effect>) {
