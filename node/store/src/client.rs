@@ -173,7 +173,8 @@ fn s3(bucket: &Bucket, region: Option<String>, path_style: Option<bool>, login: 
 
 fn gcs(bucket: &Bucket, login: &GcsLogin) -> Result<Client, BoxError> {
     let settings = &bucket.settings;
-    let builder = GoogleCloudStorageBuilder::new();
+    // A bulk deletion goes to the JSON API, whose absence would look like that of the object.
+    let builder = GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true);
     let (builder, credentials) = match login {
         GcsLogin::Json(key) => (builder.with_service_account_key(key), format!("{settings}{}", config::GCS_JSON)),
         GcsLogin::File(file) => (with_gcs_file(builder, file)?, format!("{settings}{}", config::GCS_PATH)),

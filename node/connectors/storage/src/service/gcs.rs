@@ -61,6 +61,7 @@ impl Service for Gcs {
             builder = builder.with_base_url(url.as_str().trim_end_matches('/'));
         }
         builder = builder.with_http_connector(self.network.open(self.endpoint.as_ref())?);
+        builder = builder.with_disable_bulk_delete(true);
         Ok(Box::new(Cloud::new(builder.with_retry(network::retries()).build().map_err(Error::config)?)?))
     }
 }
