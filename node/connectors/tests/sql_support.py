@@ -41,7 +41,9 @@ class Database:
         self.serial = {"postgres": "serial", "sqlite": "integer"}.get(kind, "int AUTO_INCREMENT") + " PRIMARY KEY"
 
     def connect(self):
-        return self.server.connect(self.name) if self.server else sqlite3.connect(self.name, 60, isolation_level=None)
+        if self.server:
+            return self.server.connect(self.name)
+        return sqlite3.connect(self.name, timeout=60, isolation_level=None)
 
     def __call__(self, *statements):
         """Runs statements, and returns the rows of the last."""
