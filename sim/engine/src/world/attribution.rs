@@ -195,7 +195,7 @@ mod tests {
         let first = outcome.findings.first().expect("the stuck reader is reported");
         assert_eq!((outcome.verdict, first.property.as_str()), (Verdict::Liveness, "stuck"), "{:?}", outcome.findings);
         let sentence = &first.sentence;
-        assert!(sentence.contains("final reader; no call has failed"), "{sentence}");
+        assert!(sentence.contains("the records of topic-0-0 (final consumer);"), "{sentence}");
         assert!(sentence.contains("last errors: NETWORK_EXCEPTION for topic-"), "{sentence}");
     }
 
