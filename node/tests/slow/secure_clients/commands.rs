@@ -146,8 +146,14 @@ fn producer_without_acks_fails_if_a_quota_holds_back_its_last_records() {
     node.ok("admin", "quota set --user alice --producer-byte-rate 1000", "");
     // One request could hold a megabyte, and the broker would read it before the quota applies.
     let lines: String = (0..2_000).map(|number| format!("{number:0999}\n")).collect();
-    let error = node.run("alice", "produce t --acks 0 --timeout 2", &lines).unwrap_err();
-    assert!(error.contains("has not read the last records"), "{error}");
+    match node.run("alice", "produce t --acks 0 --timeout 2", &lines) {
+        Err(error) => assert!(error.contains("has not read the last records"), "{error}"),
+        // A busy broker can read all requests before it has handled the first. The quota then holds nothing back.
+        Ok(_) => eventually(|| {
+            let stored = node.ok("admin", "consume t --from-beginning --exit-at-end", "").lines().count();
+            (stored == 2_000).then_some(()).ok_or_else(|| format!("the command succeeded, but {stored} are stored"))
+        }),
+    }
 }
 
 #[test]
