@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use tidelog::client::{Driver, Ending};
+use tidelog::client::{Driver, OperationResult};
 use tidelog_client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record};
 use tidelog_properties::History;
 use tidelog_properties::history::{self, Op, OpId, Poll, Process, Seen, Send, Which};
@@ -221,8 +221,8 @@ fn send(fixture: &Fixture, driver: &mut Driver, process: u64, rng: &mut Rng, byt
     (call, op)
 }
 
-fn settle(fixture: &Fixture, op: OpId, ending: Ending) {
-    match ending {
+fn settle(fixture: &Fixture, op: OpId, result: OperationResult) {
+    match result {
         Ok(Outcome::Produced { offset, .. }) => {
             fixture.complete(op, history::Outcome::Sent { offset: offset.map(|offset| offset.0) });
         }
