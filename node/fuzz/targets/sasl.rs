@@ -24,8 +24,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
 });
 
 fn server(start: impl IntoIterator<Item = Bytes>, frames: impl Iterator<Item = Bytes>) {
-    let mut config = ServerConfig::default();
-    config.mechanisms = Mechanism::ALL.to_vec();
+    let config = ServerConfig { mechanisms: Mechanism::ALL.to_vec(), ..ServerConfig::default() };
     let mut session = ServerSession::new(config.into(), Nonces::new(Secret::new("seed")));
     let (users, now, mut failed) = (Users::new(Secret::new("key")), Now::default(), false);
     for frame in start.into_iter().chain(frames) {
@@ -52,12 +51,12 @@ fn client<'a>(messages: impl Iterator<Item = &'a [u8]>) {
 }
 
 fn handshake(mechanism: Mechanism, version: i16) -> Bytes {
-    let mut request = SaslHandshakeRequest { mechanism: mechanism.name().to_owned() };
+    let request = SaslHandshakeRequest { mechanism: mechanism.name().to_owned() };
     frame(version, &request.into())
 }
 
 fn authenticate(message: &[u8]) -> Bytes {
-    let mut request = SaslAuthenticateRequest { auth_bytes: Secret::new(message) };
+    let request = SaslAuthenticateRequest { auth_bytes: Secret::new(message) };
     frame(1, &request.into())
 }
 
