@@ -70,7 +70,12 @@ impl Consumer {
     /// Returns some of `all`, and at least one if there are any.
     fn draw_assignment(&mut self, all: &[Partition]) -> Vec<Partition> {
         self.known_partitions = all.len();
-        let mut chosen: Vec<Partition> = all.iter().filter(|_| self.rng.per_mille(700)).cloned().collect();
+        let mut chosen = Vec::new();
+        for partition in all {
+            if self.rng.per_mille(700) {
+                chosen.push(partition.clone());
+            }
+        }
         if chosen.is_empty() {
             chosen.extend(self.rng.pick(all).cloned());
         }
