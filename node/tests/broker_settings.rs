@@ -4,8 +4,9 @@ use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource};
 use tidelog_server::kafka_settings::KafkaSettings;
 use tidelog_testkit::Scratch;
+use tidelog_testkit::kafka::Client;
 
-use crate::common::{Client, await_address, node_command};
+use crate::common::{await_address, node_command};
 
 #[test]
 fn broker_describes_its_file_configs_and_flags() {

@@ -13,8 +13,9 @@ use tidelog_protocol::kafka::messages::{FetchRequest, FetchResponse, FetchableTo
 use tidelog_protocol::kafka::{ApiKey, Records, Request, Response};
 use tidelog_protocol::limits::REQUEST_BYTES_MAX;
 use tidelog_testkit::Scratch;
+use tidelog_testkit::kafka::Client;
 
-use crate::common::{Client, api_versions, api_versions_response, options, scripted};
+use crate::common::{api_versions, api_versions_response, options, scripted};
 
 fn answer(conn: ConnId, id: RequestId, request: &Request) -> Effect {
     Effect::Respond { conn, id, response: api_versions_response(&request.header) }

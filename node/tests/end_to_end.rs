@@ -14,8 +14,9 @@ use tidelog_protocol::kafka::messages::{
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, RequestHeader, ResponseBody};
 use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::Scratch;
+use tidelog_testkit::kafka::Client;
 
-use crate::common::{Client, api_versions, options};
+use crate::common::{api_versions, options};
 
 const PRODUCE: i16 = 9;
 const FETCH: i16 = 12;

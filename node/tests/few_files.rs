@@ -13,9 +13,10 @@ use tidelog_protocol::kafka::messages::{
 };
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Timestamp;
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Command, Process, Scratch, exchange, free_address, wait_until};
 
-use crate::common::{Client, TIDELOG, api_versions, await_address, hold_many_files};
+use crate::common::{TIDELOG, api_versions, await_address, hold_many_files};
 
 /// A node that is allowed so many files at first, and so many if it asks.
 fn command(soft: u32, hard: u32, data_dir: &Path, admin: SocketAddr) -> Command {

@@ -10,10 +10,11 @@ use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Timestamp;
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Scratch, eventually, free_address};
 
 use crate::common::worker::Worker;
-use crate::common::{Client, api_versions, options, scripted};
+use crate::common::{api_versions, options, scripted};
 use crate::health::http;
 
 fn admin_options(scratch: &Scratch) -> Options {

@@ -16,9 +16,10 @@ use tidelog_protocol::kafka::messages::MetadataRequest;
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::{Duration, Now};
 use tidelog_server::driver::Machine;
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Scratch, connect, exchange, free_address, wait_until};
 
-use crate::common::{Client, api_versions, api_versions_response, options, tidelog};
+use crate::common::{api_versions, api_versions_response, options, tidelog};
 
 /// A broker that answers when it is let, and ends when it was asked to and has answered twice, whichever comes first.
 struct Reluctant {

@@ -17,9 +17,10 @@ use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;
 use tidelog_protocol::rng::Rng;
 use tidelog_server::peer::hello::{MAGIC, VERSION};
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Scratch, TIMEOUT, accept};
 
-use crate::common::{Client, api_versions, api_versions_response, options, scripted};
+use crate::common::{api_versions, api_versions_response, options, scripted};
 
 /// What stands in for broker 2 when node 1 connects.
 struct Other(TcpListener);

@@ -9,9 +9,10 @@ use tidelog_protocol::kafka::messages::{
 };
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Timestamp;
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Command, Scratch, full_device};
 
-use crate::common::{Client, await_address, node_command};
+use crate::common::{await_address, node_command};
 
 /// Returns the command for a node that keeps records with old timestamps.
 fn command(data_dir: &Path) -> Command {

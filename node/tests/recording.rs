@@ -17,9 +17,10 @@ use tidelog_protocol::kafka::messages::{
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Timestamp;
 use tidelog_server::record::{ReplayError, Replayed, replay};
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Scratch, eventually, free_address, wait_until};
 
-use crate::common::{Client, api_versions, options, tidelog};
+use crate::common::{api_versions, options, tidelog};
 
 fn recorded(directory: &Path, file: &Path) -> Options {
     Options { record: Some(file.to_owned()), ..options(directory) }

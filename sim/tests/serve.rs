@@ -5,8 +5,12 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use bytes::Bytes;
-use tidelog_protocol::kafka::{ApiKey, ErrorCode, ResponseBody, decode_response};
+use tidelog_protocol::kafka::messages::{
+    ApiVersionsRequest, FetchPartition, FetchRequest, FetchTopic, FindCoordinatorRequest, MetadataRequest,
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionData,
+};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, RequestBody, RequestHeader, ResponseBody};
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Command, Process, Scratch, Signal, connect, wait_until};
 
 use crate::fixtures::command::{run_command, usage_error};
@@ -28,20 +32,26 @@ fn addresses(server: &mut Process) -> Vec<SocketAddr> {
     list.split(',').map(|address| address.parse().expect("an address")).collect()
 }
 
-/// Sends a request with an empty body, whose header has the client id `test`.
-fn send(address: SocketAddr, api: i16, version: i16, body: &[u8]) -> TcpStream {
+/// Sends a request on a new connection, and waits for the response.
+fn call(address: SocketAddr, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
+    Client::connect(address).call(version, &body.into())
+}
+
+/// Fetches partition 0 of `a` from offset 0, without waiting for records.
+fn fetch(broker: SocketAddr) -> PartitionData {
+    let partitions = vec![FetchPartition { partition_max_bytes: 1 << 16, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: "a".into(), partitions, ..Default::default() }];
+    let request = FetchRequest { max_bytes: 1 << 16, topics, ..Default::default() };
+    let ResponseBody::Fetch(mut fetched) = call(broker, 4, request) else { panic!("another response") };
+    fetched.responses[0].partitions.remove(0)
+}
+
+/// Sends a request that need not be valid, with the correlation id 7 and the client id `test`.
+fn send_raw(address: SocketAddr, api: i16, version: i16, body: &[u8]) -> TcpStream {
     let frame = [&api.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 7, 0, 4], b"test", body].concat();
     let mut socket = connect(address).expect("the broker listens");
     socket.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat()).expect("the broker reads");
     socket
-}
-
-fn receive(mut socket: TcpStream, api: ApiKey, version: i16) -> ResponseBody {
-    let mut length = [0; 4];
-    socket.read_exact(&mut length).expect("the broker responds");
-    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-    socket.read_exact(&mut frame).expect("the response is complete");
-    decode_response(Bytes::from(frame), api, version).expect("the response is valid").body
 }
 
 fn is_closed(mut socket: TcpStream) -> bool {
@@ -65,20 +75,25 @@ fn invalid_requests_get_the_nodes_responses_and_the_run_replays() {
     let scratch = Scratch::new();
     let mut server = serve(&scratch, "topic.orders = {}").spawn();
     let addresses = addresses(&mut server);
-    let ResponseBody::ApiVersions(versions) = receive(send(addresses[0], 18, 99, &[0]), ApiKey::ApiVersions, 0) else {
+    let mut client = Client::new(send_raw(addresses[0], 18, 99, &[0]));
+    let as_version_0 =
+        RequestHeader { api_key: ApiKey::ApiVersions, api_version: 0, correlation_id: 7, client_id: None };
+    let ResponseBody::ApiVersions(versions) = client.receive(&as_version_0) else {
         panic!("another response");
     };
     assert_eq!(versions.error_code, ErrorCode::UnsupportedVersion.code());
     // An unsupported version, an unknown API, a truncated body, and HTTP.
     for (api, version) in [(3, 99), (999, 0), (3, 1)] {
-        assert!(is_closed(send(addresses[1], api, version, &[])), "API {api}, version {version}");
+        assert!(is_closed(send_raw(addresses[1], api, version, &[])), "API {api}, version {version}");
     }
     let mut socket = connect(addresses[2]).expect("the broker listens");
     socket.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the broker reads");
     assert!(is_closed(socket));
     server.await_stderr("warning: broker 3 closes a connection");
 
-    let ResponseBody::Metadata(metadata) = receive(send(addresses[1], 3, 1, &[0xff; 4]), ApiKey::Metadata, 1) else {
+    let ResponseBody::Metadata(metadata) =
+        call(addresses[1], 1, MetadataRequest { topics: None, ..Default::default() })
+    else {
         panic!("another response");
     };
     let advertised: Vec<String> = metadata.brokers.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
@@ -114,7 +129,7 @@ fn faults_pause_kill_and_restart_a_process_and_close_a_port() {
     "#;
     let mut server = serve(&scratch, file).spawn();
     let addresses = addresses(&mut server);
-    let trigger = || receive(send(addresses[0], 18, 0, &[]), ApiKey::ApiVersions, 0);
+    let trigger = || call(addresses[0], 0, ApiVersionsRequest::default());
     let first = await_line(&scratch, "pids", 1);
     trigger();
     wait_until(|| state_of(&first) == Some('T'));
@@ -154,7 +169,7 @@ fn signals_reach_a_descendant_in_another_process_group() {
     "#;
     let mut server = serve(&scratch, file).spawn();
     let addresses = addresses(&mut server);
-    let trigger = || receive(send(addresses[0], 18, 0, &[]), ApiKey::ApiVersions, 0);
+    let trigger = || call(addresses[0], 0, ApiVersionsRequest::default());
     let first = await_line(&scratch, "pids", 1);
     trigger();
     wait_until(|| state_of(&first) == Some('T'));
@@ -177,7 +192,7 @@ fn kill_of_a_process_that_has_exited_does_not_fire() {
     let mut server = serve(&scratch, file).spawn();
     let addresses = addresses(&mut server);
     server.await_stderr("the process worker-1 exited with status 0");
-    receive(send(addresses[0], 18, 0, &[]), ApiKey::ApiVersions, 0);
+    call(addresses[0], 0, ApiVersionsRequest::default());
     server.signal(Signal::INT);
     assert_eq!(server.wait().code(), Some(7));
     let recording = scratch.join("out/seed-1/run.txt");
@@ -390,13 +405,7 @@ fn faults_that_only_the_check_meets_do_not_count() {
     let broker = addresses(&mut server)[0];
     let line = server.await_stdout("SCHEMA_REGISTRY_URL=");
     let registry: SocketAddr = line.trim().rsplit('/').next().and_then(|it| it.parse().ok()).expect("an address");
-    // Version 4: a consumer that does not wait, and partition 0 of `a` from offset 0.
-    let limit = [0, 1, 0, 0];
-    let fetch = [&[0xff; 4][..], &[0; 8], &limit, &[0, 0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1], &[0; 12], &limit].concat();
-    wait_until(|| {
-        let ResponseBody::Fetch(fetched) = receive(send(broker, 1, 4, &fetch), ApiKey::Fetch, 4) else { return false };
-        fetched.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.to_bytes().is_empty())
-    });
+    wait_until(|| fetch(broker).records.is_some_and(|records| !records.to_bytes().is_empty()));
     let mut socket = connect(registry).expect("the registry listens");
     socket.write_all(b"GET /subjects HTTP/1.1\r\n\r\n").expect("the registry reads");
     assert!(std::io::read_to_string(socket).expect("the registry responds").starts_with("HTTP/1.1 503"));
@@ -430,7 +439,7 @@ fn registry_serves_the_other_schema_and_fails_during_its_outage() {
     let lookup = "GET /schemas/ids/1 HTTP/1.1\r\n\r\n";
     wait_until(|| request(lookup).contains("message Unrelated"));
     assert!(request("\0\0\0\n").starts_with("HTTP/1.1 400"));
-    receive(send(broker, 18, 0, &[]), ApiKey::ApiVersions, 0);
+    call(broker, 0, ApiVersionsRequest::default());
     assert!(request(lookup).starts_with("HTTP/1.1 503"));
     server.signal(Signal::INT);
     assert_eq!(server.wait().code(), Some(7));
@@ -451,23 +460,17 @@ fn failure_names_the_records_that_a_killed_client_had_fetched_and_committed() {
     let command = "echo BOOTSTRAP_SERVERS=$BOOTSTRAP_SERVERS; until [ -e done ]; do sleep 0.05; done; exit 1";
     let mut server = serve(&scratch, file).args(["--", "sh", "-c", command]).spawn();
     let broker = addresses(&mut server)[0];
-    // Version 4: a consumer that does not wait, and partition 0 of `a` from offset 0.
-    let limit = [0, 1, 0, 0];
-    let partition = [0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1, 0, 0, 0, 0];
-    let fetch = [&[0xff; 4][..], &[0; 8], &limit, &[0], &partition, &[0; 8], &limit].concat();
+    wait_until(|| fetch(broker).high_watermark == 5);
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 2, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "a".into(), partitions, ..Default::default() }];
+    let commit = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
     wait_until(|| {
-        let ResponseBody::Fetch(fetched) = receive(send(broker, 1, 4, &fetch), ApiKey::Fetch, 4) else { return false };
-        fetched.responses[0].partitions[0].high_watermark == 5
-    });
-    // Version 2: offset 2 for the group `g`, without a generation. FindCoordinator creates the topic of the offsets.
-    let commit =
-        [&[0, 1, b'g'][..], &[0xff; 4], &[0, 0], &[0xff; 8], &partition, &2_i64.to_be_bytes(), &[0, 0]].concat();
-    wait_until(|| {
-        receive(send(broker, 10, 0, &[0, 1, b'g']), ApiKey::FindCoordinator, 0);
-        let response = receive(send(broker, 8, 2, &commit), ApiKey::OffsetCommit, 2);
+        // This creates the topic of the offsets.
+        call(broker, 0, FindCoordinatorRequest { key: "g".into(), ..Default::default() });
+        let response = call(broker, 2, commit.clone());
         matches!(response, ResponseBody::OffsetCommit(it) if it.topics[0].partitions[0].error_code == 0)
     });
-    assert!(is_closed(send(broker, 18, 0, &[])));
+    assert!(is_closed(send_raw(broker, 18, 0, &[])));
     fs::write(scratch.join("done"), "").expect("the file is written");
     let stdout = String::from_utf8(server.output().stdout).expect("text");
     let page = fs::read_to_string(scratch.join("out/seed-1/failure.html")).expect("the page is written");

@@ -6,6 +6,8 @@
 //! - A test leaves no process behind, even if it panics or the test program is killed.
 
 mod command;
+#[cfg(feature = "kafka")]
+pub mod kafka;
 mod net;
 mod pipe;
 mod process;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 
 use rustls::pki_types::CertificateDer;
@@ -12,9 +12,10 @@ use tidelog_protocol::kafka::messages::{
     AlterUserScramCredentialsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
     ScramCredentialUpsertion,
 };
-use tidelog_protocol::kafka::{RequestBody, RequestHeader, ResponseBody, decode_response, encode_request};
+use tidelog_protocol::kafka::{RequestBody, RequestHeader, ResponseBody};
 use tidelog_protocol::security::{ScramMechanism, Secret};
 use tidelog_sasl::{ClientExchange, Credentials, salt_password};
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Command, Process, Scratch, connect, eventually};
 
 use crate::common::{await_address, tidelog};
@@ -84,7 +85,7 @@ impl Node {
     }
 
     pub(super) fn connect(&self, listener: &str) -> Connection {
-        Connection(Box::new(connect(self.addresses[listener]).unwrap()))
+        Connection(Client::new(Box::new(connect(self.addresses[listener]).unwrap())))
     }
 
     /// Stops the node gracefully, and returns its log.
@@ -99,7 +100,7 @@ impl Node {
 trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
-pub(super) struct Connection(Box<dyn Stream>);
+pub(super) struct Connection(Client<Box<dyn Stream>>);
 
 impl Connection {
     pub(super) fn tls(self, scratch: &Scratch) -> Self {
@@ -110,36 +111,25 @@ impl Connection {
         let config =
             builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots).with_no_client_auth();
         let client = rustls::ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap();
-        Self(Box::new(rustls::StreamOwned::new(client, self.0)))
+        Self(Client::new(Box::new(rustls::StreamOwned::new(client, self.0.stream))))
     }
 
     /// A failed write shows at the next read.
     pub(super) fn write(&mut self, bytes: &[u8]) {
-        let _ = self.0.write_all(bytes).and_then(|()| self.0.flush());
+        let _ = self.0.stream.write_all(bytes).and_then(|()| self.0.stream.flush());
     }
 
     pub(super) fn send(&mut self, api_version: i16, body: impl Into<RequestBody>) -> RequestHeader {
-        let body = body.into();
-        let api_key = body.api_key();
-        let header = RequestHeader { api_key, api_version, correlation_id: api_key.code().into(), client_id: None };
-        self.write(&encode_request(&header, &body).concat());
-        header
+        self.0.send(api_version, &body.into())
     }
 
     /// Returns `None` if the node has closed the connection.
     pub(super) fn receive(&mut self, request: &RequestHeader) -> Option<ResponseBody> {
-        let mut length = [0; 4];
-        self.0.read_exact(&mut length).inspect_err(assert_closed).ok()?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.0.read_exact(&mut frame).unwrap();
-        let response = decode_response(frame.into(), request.api_key, request.api_version).unwrap();
-        assert_eq!(response.correlation_id, request.correlation_id);
-        Some(response.body)
+        self.0.try_receive(request).inspect_err(assert_closed).ok()
     }
 
     pub(super) fn call(&mut self, api_version: i16, body: impl Into<RequestBody>) -> Option<ResponseBody> {
-        let header = self.send(api_version, body);
-        self.receive(&header)
+        self.0.try_call(api_version, &body.into()).inspect_err(assert_closed).ok()
     }
 
     pub(super) fn is_served(&mut self) -> bool {
@@ -148,7 +138,7 @@ impl Connection {
 
     /// Waits until the node closes the connection.
     pub(super) fn expect_end(&mut self) {
-        let _ = self.0.read_to_end(&mut Vec::new()).inspect_err(assert_closed);
+        let _ = self.0.stream.read_to_end(&mut Vec::new()).inspect_err(assert_closed);
     }
 
     /// Returns the session's lifetime, or the error code.
@@ -194,7 +184,8 @@ impl Connection {
 }
 
 fn assert_closed(error: &std::io::Error) {
-    assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "the node neither responded nor closed the connection");
+    assert_ne!(error.kind(), ErrorKind::WouldBlock, "the node neither responded nor closed the connection");
+    assert_ne!(error.kind(), ErrorKind::Other, "the node sent part of a response: {error}");
 }
 
 pub(super) fn handshake(credentials: &Credentials) -> SaslHandshakeRequest {

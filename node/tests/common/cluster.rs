@@ -19,9 +19,10 @@ use tidelog_protocol::kafka::messages::{
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::time::Timestamp;
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Scratch, eventually, free_address};
 
-use super::{Client, options};
+use super::options;
 
 const TOPIC: &str = "tides";
 pub(crate) const PARTITIONS: i32 = 3;

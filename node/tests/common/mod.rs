@@ -1,4 +1,4 @@
-//! Shared fixtures of the node's tests: the `tidelog` binary, a minimal Kafka client and a scripted broker.
+//! Shared fixtures of the node's tests: the `tidelog` binary and a scripted broker.
 #![allow(dead_code, reason = "each program uses a part")]
 
 pub(crate) mod broker_process;
@@ -7,22 +7,18 @@ pub(crate) mod snapshot;
 pub(crate) mod stored_data;
 pub(crate) mod worker;
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
 use tidelog::options::Options;
 use tidelog::server::{Parts, Server, start_with};
 use tidelog_broker::broker::Status;
 use tidelog_broker::effect::{Effects, Input};
-use tidelog_protocol::kafka::{
-    ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_response, encode_request, messages,
-};
+use tidelog_protocol::kafka::{ApiKey, RequestBody, RequestHeader, Response, messages};
 use tidelog_protocol::time::Now;
 use tidelog_server::driver::Machine;
-use tidelog_testkit::{Command, Process, connect};
+use tidelog_testkit::{Command, Process};
 
 /// The binary under test.
 pub(crate) const TIDELOG: &str = env!("CARGO_BIN_EXE_tidelog");
@@ -91,81 +87,6 @@ pub(crate) fn scripted(options: &Options, step: impl FnMut(Input, &mut Effects) 
     let server = start_machine(options, Script { step, status }).expect("start the node");
     server.wait_open();
     server
-}
-
-/// A blocking client that sends exactly the requests that a test specifies.
-pub(crate) struct Client {
-    pub(crate) stream: TcpStream,
-    next: i32,
-}
-
-impl Client {
-    pub(crate) fn connect(address: SocketAddr) -> Self {
-        Self::try_connect(address).expect("connect to the node")
-    }
-
-    pub(crate) fn try_connect(address: SocketAddr) -> io::Result<Self> {
-        Ok(Self { stream: connect(address)?, next: 1 })
-    }
-
-    /// Sends a request without waiting for the response.
-    pub(crate) fn send(&mut self, api_version: i16, body: &RequestBody) -> RequestHeader {
-        let (header, bytes) = self.encode(api_version, body);
-        self.stream.write_all(&bytes).expect("send the request");
-        header
-    }
-
-    /// Encodes a request with the next correlation id.
-    pub(crate) fn encode(&mut self, api_version: i16, body: &RequestBody) -> (RequestHeader, Vec<u8>) {
-        let header = RequestHeader {
-            api_key: body.api_key(),
-            api_version,
-            correlation_id: self.next,
-            client_id: Some("test".to_owned()),
-        };
-        self.next += 1;
-        let bytes = encode_request(&header, body).concat();
-        (header, bytes)
-    }
-
-    /// Reads the next response, which must belong to the request `to`.
-    pub(crate) fn receive(&mut self, to: &RequestHeader) -> ResponseBody {
-        let frame = self.frame().expect("read the response");
-        let response = decode_response(frame, to.api_key, to.api_version).expect("decode the response");
-        assert_eq!(response.correlation_id, to.correlation_id, "responses arrive in request order");
-        response.body
-    }
-
-    /// Sends a request and waits for the response.
-    pub(crate) fn call(&mut self, api_version: i16, body: &RequestBody) -> ResponseBody {
-        let header = self.send(api_version, body);
-        self.receive(&header)
-    }
-
-    /// Like [`Self::call`], but returns an error if the node closes the connection.
-    pub(crate) fn try_call(&mut self, api_version: i16, body: &RequestBody) -> io::Result<ResponseBody> {
-        let (header, bytes) = self.encode(api_version, body);
-        self.stream.write_all(&bytes)?;
-        let response = decode_response(self.frame()?, header.api_key, header.api_version).expect("decode the response");
-        Ok(response.body)
-    }
-
-    fn frame(&mut self) -> io::Result<Bytes> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut frame)?;
-        Ok(Bytes::from(frame))
-    }
-
-    /// Waits for the connection to close, and asserts that no more data arrives.
-    pub(crate) fn expect_end(&mut self) {
-        let mut rest = Vec::new();
-        match self.stream.read_to_end(&mut rest) {
-            Ok(_) => assert_eq!(rest, b"", "unexpected bytes after the last response"),
-            Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionReset),
-        }
-    }
 }
 
 /// An ApiVersions request, the smallest request there is.

@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_protocol::kafka::messages::{DescribeProducersRequest, InitProducerIdRequest, TopicRequest};
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Command, Scratch, eventually, free_address};
 
-use super::Client;
 use super::broker_process::{BrokerProcess, binary, unpack};
 
 /// Committed offsets must not expire as the archives age. Retention and compaction run often, so that they get the

@@ -3,9 +3,9 @@
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource, MetadataRequest};
 use tidelog_testkit::free_address;
+use tidelog_testkit::kafka::Client;
 
 use super::fixture::{Fixture, STORES};
-use crate::common::Client;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
