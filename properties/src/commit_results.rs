@@ -28,29 +28,3 @@ fn is_same_topic(requested: &OffsetCommitRequestTopic, result: &OffsetCommitResp
         requested.topic_id == result.topic_id
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use tidelog_protocol::kafka::messages::{OffsetCommitRequestPartition, OffsetCommitResponsePartition};
-
-    use super::*;
-
-    #[test]
-    fn results_are_matched_by_topic_name_or_id() {
-        let by_name = [("a", TopicId::ZERO), ("b", TopicId::ZERO)];
-        let by_id = [("", TopicId([1; 16])), ("", TopicId([2; 16]))];
-        for topics in [by_name, by_id] {
-            let requested = topics.map(|(name, topic_id)| OffsetCommitRequestTopic {
-                name: name.to_owned(),
-                topic_id,
-                partitions: vec![OffsetCommitRequestPartition::default()],
-            });
-            let results = topics.into_iter().zip([3, 0]).map(|((name, topic_id), error_code)| {
-                let partitions = vec![OffsetCommitResponsePartition { partition_index: 0, error_code }];
-                OffsetCommitResponseTopic { name: name.to_owned(), topic_id, partitions }
-            });
-            let response = OffsetCommitResponse { throttle_time_ms: 0, topics: results.rev().collect() };
-            assert_eq!(error_codes(&requested, &response), [3, 0]);
-        }
-    }
-}

@@ -669,6 +669,3 @@ fn commit_targets(commit: &OffsetCommitRequest, partitions: Partitions<'_>) -> V
 fn subjects(group: &str, member: &str) -> [Subject; 2] {
     [Subject::ConsumerGroup(group.to_owned()), Subject::Member(member.to_owned())]
 }
-
-#[cfg(test)]
-mod tests;

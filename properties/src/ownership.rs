@@ -408,6 +408,3 @@ fn fenced(group: &str, id: &str, partition: RaftGroupId, grant: &Grant, now: Sta
         details,
     )
 }
-
-#[cfg(test)]
-mod tests;

@@ -331,6 +331,3 @@ impl ShareGroups {
 fn losses(log: &Log, lost_fetches: &[u64]) -> Vec<u64> {
     log.elections.iter().map(|it| it.sequence).chain(lost_fetches.iter().copied()).collect()
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,18 +1,27 @@
-//! All tests of the checkers that use it as others do, in one program: it is linked once, and they run side by side.
+//! All tests of the checkers, in one program: it is linked once, and they run side by side.
 
 mod answers_are_modelled;
 mod client_accepts_a_log;
 mod client_violations;
+mod commit_results;
 mod connect_cluster;
+mod consumer_groups;
 mod fields_are_read;
+mod gaps;
 mod history_format;
 mod offsets_expire_on_time;
+mod ownership;
 mod producers_are_judged;
 mod responses_in_line;
 mod retention_follows_configs;
+mod rows;
 mod sequences_in_flight;
+mod share_groups;
 mod sql;
+mod tables;
+mod timestamps;
 mod transactions;
+mod voter_configs;
 mod whitebox_accepts_raft;
 mod whitebox_audits;
 mod whitebox_commands;

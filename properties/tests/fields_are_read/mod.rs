@@ -2,6 +2,7 @@
 //! those of Fetch, Produce, ListOffsets and Metadata.
 
 mod cluster;
+mod invalid_requests;
 mod topics;
 
 use tidelog_properties::fields::Fields;

@@ -1,13 +1,18 @@
-use tidelog_protocol::id::TopicId;
+//! The checker of partition ownership in groups of the consumer protocol.
+
+use tidelog_properties::fields::Topic;
+use tidelog_properties::ownership::{Ownership, RequestKey};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId, TopicId};
 use tidelog_protocol::kafka::messages::{
-    GroupHeartbeatAssignment, HeartbeatRequest, HeartbeatResponse, OffsetCommitRequestPartition,
-    OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
-    SyncGroupRequest, SyncGroupResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatAssignment, GroupHeartbeatTopic,
+    HeartbeatRequest, HeartbeatResponse, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic, SyncGroupRequest,
+    SyncGroupResponse,
 };
 
-use super::*;
-
 const SECOND: u64 = 1_000_000;
+/// The heartbeats of each member after which the checker expects a group to have converged.
+const CONVERGENCE_HEARTBEATS: u64 = 10;
 const KEY: RequestKey = (NodeId(1), ConnId(1), RequestId(1));
 
 /// Every topic has two partitions.
@@ -90,7 +95,7 @@ fn undisturbed_group_must_assign_every_partition() {
     for (of_b, expected) in [(&[1][..], &[][..]), (&[], &["not-converged"])] {
         let mut checker = revoking();
         checker.expect_convergence(SECOND);
-        for second in 1..=u64::from(CONVERGENCE_HEARTBEATS) {
+        for second in 1..=CONVERGENCE_HEARTBEATS {
             assert!(checker.is_clean());
             checker.at(second * SECOND);
             heartbeat(&mut checker, "a", (2, &[0]), (2, &[0]));
@@ -109,7 +114,7 @@ fn group_with_a_classic_member_must_converge_too() {
         checker.requested(KEY, &sync.into(), false, &partitions);
         checker.responded(KEY, &SyncGroupResponse::default().into(), &partitions);
         checker.expect_convergence(SECOND);
-        for second in 0..=u64::from(CONVERGENCE_HEARTBEATS) {
+        for second in 0..=CONVERGENCE_HEARTBEATS {
             checker.at(second * SECOND);
             let classic = HeartbeatRequest {
                 group_id: "g".into(),

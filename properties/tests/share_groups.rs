@@ -1,14 +1,17 @@
+//! The checker of share groups, on short sequences of events.
+
 use tidelog_client::AcknowledgeType::{self, Accept, Release, Renew};
-use tidelog_protocol::id::RequestId;
+use tidelog_properties::{ShareGroups, Stamp};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId};
 use tidelog_protocol::kafka::messages::{
     AcknowledgementBatch, AcquiredRecords, ShareFetchPartition, ShareFetchPartitionResponse, ShareFetchRequest,
-    ShareFetchTopic, ShareFetchTopicResponse,
+    ShareFetchResponse, ShareFetchTopic, ShareFetchTopicResponse,
 };
-
-use super::*;
 
 const PARTITION: RaftGroupId = RaftGroupId(10);
 const NODE: NodeId = NodeId(1);
+/// The session epoch that opens a share session.
+const OPEN_EPOCH: i32 = 0;
 const LIMIT: i16 = 3;
 const LOCK_MS: u64 = 8_000;
 
@@ -26,7 +29,7 @@ enum Event {
 }
 use Event::{Acknowledge, Close, FaultsEnd, Fetch, Finish, Gap, Wait};
 
-fn exchange(checker: &mut ShareGroups, (member, epoch): (u64, i32), code: Option<i8>, count: i16) {
+fn exchange(checker: &mut ShareGroups, now: u64, (member, epoch): (u64, i32), code: Option<i8>, count: i16) {
     let key = (NODE, ConnId(member), RequestId(0));
     let batch = code.map(|code| AcknowledgementBatch { acknowledge_types: vec![code], ..Default::default() });
     let partition = ShareFetchPartition { acknowledgement_batches: batch.into_iter().collect(), ..Default::default() };
@@ -39,7 +42,7 @@ fn exchange(checker: &mut ShareGroups, (member, epoch): (u64, i32), code: Option
         ..Default::default()
     };
     checker.requested(key, &request.into(), &|_, _| Some(PARTITION));
-    checker.at(checker.now.stamp, checker.now.clock);
+    checker.at(Stamp::broker(now, NODE), now);
     let acquired = (count > 0).then(|| AcquiredRecords { delivery_count: count, ..Default::default() });
     let data = ShareFetchPartitionResponse { acquired_records: acquired.into_iter().collect(), ..Default::default() };
     let response = ShareFetchResponse {
@@ -54,13 +57,13 @@ fn exchange(checker: &mut ShareGroups, (member, epoch): (u64, i32), code: Option
 fn assert_finds(events: &[Event], expected: &[&str]) {
     let mut checker = ShareGroups::new(Some(LIMIT));
     let mut now = 0;
-    (1..=2).for_each(|member| exchange(&mut checker, (member, OPEN_EPOCH), None, 0));
+    (1..=2).for_each(|member| exchange(&mut checker, now, (member, OPEN_EPOCH), None, 0));
     for event in events {
         checker.at(Stamp::broker(now, NODE), now);
         match *event {
-            Fetch(member, count) => exchange(&mut checker, (member, 1), None, count),
-            Acknowledge(member, kind) => exchange(&mut checker, (member, 1), Some(kind.code()), 0),
-            Gap(member) => exchange(&mut checker, (member, 1), Some(0), 0),
+            Fetch(member, count) => exchange(&mut checker, now, (member, 1), None, count),
+            Acknowledge(member, kind) => exchange(&mut checker, now, (member, 1), Some(kind.code()), 0),
+            Gap(member) => exchange(&mut checker, now, (member, 1), Some(0), 0),
             Close(member) => checker.closed(NODE, ConnId(member)),
             Wait(millis) => now += millis * 1_000,
             FaultsEnd => checker.expect_progress(),

@@ -1,17 +1,18 @@
 //! Tests of the consumer group checker on short request sequences.
 
+use tidelog_client::Assignor;
+use tidelog_properties::ConsumerGroups;
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId};
 use tidelog_protocol::kafka::messages::{
-    JoinGroupRequest, JoinGroupResponseMember, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic, OffsetFetchRequest,
-    OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartitions,
-    OffsetFetchResponseTopics, SyncGroupRequestAssignment, SyncGroupResponse, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember, OffsetCommitRequest, OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopics, SyncGroupRequest, SyncGroupRequestAssignment,
+    SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use tidelog_protocol::kafka::{ApiKey, RequestHeader};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, Request, RequestBody, RequestHeader, Response, ResponseBody};
 
-use super::*;
-
-const CONNECTION: Connection = (NodeId(1), ConnId(1));
+const CONNECTION: (NodeId, ConnId) = (NodeId(1), ConnId(1));
 
 fn header(api_key: ApiKey) -> RequestHeader {
     RequestHeader { api_key, api_version: 0, correlation_id: 1, client_id: None }
@@ -19,30 +20,37 @@ fn header(api_key: ApiKey) -> RequestHeader {
 
 #[test]
 fn partition_must_be_revoked_before_it_is_reassigned() {
-    let partition = ("t".to_owned(), 0);
-    let subscriptions = |owned: &[(String, i32)], generation| Subscription {
-        topics: vec!["t".to_owned()],
-        owned: owned.iter().cloned().collect(),
-        generation,
-    };
-    // Member b has been inactive since generation 3, and member a now owns its partition.
-    let members = [
-        ("a", subscriptions(std::slice::from_ref(&partition), 5)),
-        ("b", subscriptions(std::slice::from_ref(&partition), 3)),
-    ];
-    let subscriptions = members.map(|(id, members)| (id.to_owned(), members)).into();
-    let generation = Generation { subscriptions, ..Generation::default() };
-    // A version 0 assignment: partition 0 of topic t, without user data.
-    let bytes = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\xff\xff\xff\xff";
-    let gives = |ids: &[&str]| {
+    // Each owner subscribes to topic t, and has owned its partition 0 since a generation.
+    let assign = |owners: &[(&str, i32)], assignees: &[&str]| {
+        let mut fixture = Fixture::default();
+        let mut members = vec![JoinGroupResponseMember { member_id: "leader".into(), ..Default::default() }];
+        for (id, generation) in owners {
+            // A version 2 subscription: the topics, no user data, the owned partitions and the generation.
+            let start = b"\0\x02\0\0\0\x01\0\x01t\xff\xff\xff\xff\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0";
+            let metadata = [&start[..], &generation.to_be_bytes()].concat().into();
+            members.push(JoinGroupResponseMember { member_id: (*id).into(), metadata, ..Default::default() });
+        }
+        let join = fixture.request(JoinGroupRequest { group_id: "g".into(), ..Default::default() });
+        let protocol_name = Some(Assignor::CooperativeSticky.name().to_owned());
+        fixture.respond(join, JoinGroupResponse { generation_id: 6, protocol_name, members, ..Default::default() });
+
+        // A version 0 assignment: partition 0 of topic t, without user data.
+        let bytes = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\xff\xff\xff\xff";
         let share =
             |id: &&str| SyncGroupRequestAssignment { member_id: (*id).to_owned(), assignment: bytes.as_slice().into() };
-        SyncGroupRequest { assignments: ids.iter().map(share).collect(), ..Default::default() }
+        let assignments = assignees.iter().map(share).collect();
+        fixture.request(SyncGroupRequest { group_id: "g".into(), generation_id: 6, assignments, ..Default::default() });
+        for violation in fixture.checker.violations() {
+            assert!(violation.sentence.contains("assigns t-0 to member b"), "{violation}");
+        }
+        fixture.kinds()
     };
-    assert_eq!(generation.double_owner(&gives(&["a"])), None);
-    assert_eq!(generation.double_owner(&gives(&["b"])).map(|it| it.0), Some(partition.clone()));
-    assert_eq!(Generation::default().double_owner(&gives(&["b"])), None);
-    assert_eq!(Generation::default().double_owner(&gives(&["a", "b"])).map(|it| it.0), Some(partition));
+    // Member b has been inactive since generation 3, and member a now owns its partition.
+    let owners = [("a", 5), ("b", 3)];
+    assert_eq!(assign(&owners, &["a"]), [""; 0]);
+    assert_eq!(assign(&owners, &["b"]), ["double-owner"]);
+    assert_eq!(assign(&[], &["b"]), [""; 0]);
+    assert_eq!(assign(&[], &["a", "b"]), ["double-owner"]);
 }
 
 #[derive(Default)]
