@@ -47,9 +47,7 @@ impl World {
     pub(crate) fn with_brokers(brokers: u32) -> Self {
         let mut cluster = TestCluster::empty(brokers);
         cluster.checks_invariants = false;
-        (1..=brokers).for_each(|node| cluster.start(NodeId(node), Default::default(), 1));
-        cluster.settle();
-        cluster.ready();
+        cluster.start_all();
         let mut net = Network { cluster, wires: 0, refusing: "" };
         let service = Service::new("test").unwrap();
         let mut world = Self {

@@ -8,6 +8,7 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
+use crate::support::requests::body_of;
 
 /// Groups that are called after their states, and `simple`, which only has positions. Of `forming` nothing is written yet.
 fn one_of_each() -> GroupFixture {
@@ -45,7 +46,7 @@ fn a_group_is_described_in_each_state_and_its_assignments_only_while_they_hold()
             assert_eq!((&*group.protocol_data, member.member_metadata, member.member_assignment), holds, "{name}");
         }
     }
-    let none = the!(DescribeGroups, fixture.ask(6, describe("none"))).groups.remove(0);
+    let none = body_of!(DescribeGroups, fixture.ask(6, describe("none"))).groups.remove(0);
     assert_eq!((none.error_code, none.error_message.is_some()), (ErrorCode::GroupIdNotFound.code(), true));
 }
 
@@ -56,7 +57,7 @@ fn who_asks_what_he_may_do_with_a_group_is_told_all() {
     let all = [3, 6, 8, 10, 11].iter().map(|operation| 1 << operation).sum();
     for (include_authorized_operations, expected) in [(true, all), (false, i32::MIN)] {
         let request = DescribeGroupsRequest { include_authorized_operations, ..describe("g") };
-        assert_eq!(the!(DescribeGroups, fixture.ask(5, request)).groups[0].authorized_operations, expected);
+        assert_eq!(body_of!(DescribeGroups, fixture.ask(5, request)).groups[0].authorized_operations, expected);
     }
 }
 
@@ -70,7 +71,7 @@ fn groups_are_listed_once_each_by_state_and_type_in_any_case() {
         ("", "consumer", ""),
     ] {
         let [states_filter, types_filter] = [states, types].map(|it| it.split_whitespace().map(Into::into).collect());
-        let answer = the!(ListGroups, fixture.ask(5, ListGroupsRequest { states_filter, types_filter }));
+        let answer = body_of!(ListGroups, fixture.ask(5, ListGroupsRequest { states_filter, types_filter }));
         let names: Vec<_> = answer.groups.into_iter().map(|group| group.group_id).collect();
         assert_eq!(names.join(" "), expected);
     }
@@ -92,7 +93,7 @@ fn positions_are_committed_and_fetched_by_the_id_of_their_topic() {
         request.topics[0].topic_id = topic_id;
         assert_eq!(fixture.told(10, request), error);
         let topics = vec![OffsetFetchRequestTopics { topic_id, partition_indexes: vec![0, 1], ..Default::default() }];
-        let answer = the!(OffsetFetch, fixture.ask(10, fetch_of("g", Some(topics))));
+        let answer = body_of!(OffsetFetch, fixture.ask(10, fetch_of("g", Some(topics))));
         let partitions = answer.groups[0].topics[0].partitions.iter();
         let told: Vec<_> =
             partitions.map(|it| (it.error_code, it.committed_offset, it.committed_leader_epoch)).collect();
@@ -109,12 +110,12 @@ fn a_broker_that_does_not_coordinate_says_so_at_once_where_each_version_has_a_pl
         assert_eq!(fixture.told(version, request.clone()), ErrorCode::NotCoordinator, "{request:?}");
     }
     let list = fixture.send(4, ListGroupsRequest::default());
-    assert_eq!(the!(ListGroups, fixture.heard(list).expect("it is answered at once")).groups, []);
+    assert_eq!(body_of!(ListGroups, fixture.cluster.take_response(list).expect("it is answered at once")).groups, []);
     let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
     let elsewhere = ErrorCode::NotCoordinator.code();
     for (version, on_top, beside) in [(1, 0, vec![(elsewhere, -1)]), (2, elsewhere, vec![])] {
         let answer =
-            the!(OffsetFetch, fixture.ask(version, OffsetFetchRequest { topics: topics.clone(), ..fetch("g") }));
+            body_of!(OffsetFetch, fixture.ask(version, OffsetFetchRequest { topics: topics.clone(), ..fetch("g") }));
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let told: Vec<_> = partitions.map(|one| (one.error_code, one.committed_offset)).collect();
         assert_eq!((answer.error_code, told), (on_top, beside));
@@ -127,7 +128,7 @@ fn each_broker_tells_of_the_groups_of_the_partitions_that_it_leads() {
     // Their hashes are neighbours: each is of another partition.
     let names = ["a", "b", "c", "d"];
     let request = FindCoordinatorRequest { coordinator_keys: names.map(Into::into).into(), ..Default::default() };
-    let coordinators = the!(FindCoordinator, fixture.ask(4, request)).coordinators;
+    let coordinators = body_of!(FindCoordinator, fixture.ask(4, request)).coordinators;
     for one in &coordinators {
         fixture.node = NodeId(one.node_id as u32);
         assert_eq!(fixture.told(8, commit(&one.key, &[("t", 0, 1)])), ErrorCode::None);
@@ -136,12 +137,12 @@ fn each_broker_tells_of_the_groups_of_the_partitions_that_it_leads() {
         fixture.node = NodeId(node as u32);
         let own: Vec<_> = coordinators.iter().filter(|it| it.node_id == node).map(|it| it.key.clone()).collect();
         assert_eq!(own.len(), 2, "brokers share the work");
-        let listed = the!(ListGroups, fixture.ask(4, ListGroupsRequest::default())).groups;
+        let listed = body_of!(ListGroups, fixture.ask(4, ListGroupsRequest::default())).groups;
         let mut listed: Vec<_> = listed.into_iter().map(|group| group.group_id).collect();
         listed.sort();
         assert_eq!(listed, own);
         let groups = names.iter().flat_map(|name| fetch_of(name, None).groups).collect();
-        let fetched = the!(OffsetFetch, fixture.ask(8, OffsetFetchRequest { groups, ..Default::default() })).groups;
+        let fetched = body_of!(OffsetFetch, fixture.ask(8, OffsetFetchRequest { groups, ..Default::default() })).groups;
         for (group, coordinator) in fetched.iter().zip(&coordinators) {
             let expected = if coordinator.node_id == node { (0, 1) } else { (ErrorCode::NotCoordinator.code(), 0) };
             assert_eq!((group.error_code, group.topics.len()), expected, "{}", group.group_id);
@@ -159,7 +160,7 @@ fn all_positions_are_told_by_topic_with_the_epoch_and_metadata_that_were_committ
     request.topics[0].partitions[0].committed_metadata = Some("note".into());
     fixture.ask(8, request);
     let mut told = |topics| {
-        let answer = the!(OffsetFetch, fixture.ask(7, OffsetFetchRequest { topics, ..fetch("g") }));
+        let answer = body_of!(OffsetFetch, fixture.ask(7, OffsetFetchRequest { topics, ..fetch("g") }));
         let one = |it: OffsetFetchResponsePartition| {
             assert_eq!(it.error_code, 0);
             (it.committed_offset, it.committed_leader_epoch, it.metadata.expect("it is never null"))

@@ -7,6 +7,7 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
+use crate::support::requests::{body_of, delete_request};
 use crate::support::test_cluster::TestCluster;
 
 const RETENTION: u64 = 1_000;
@@ -44,12 +45,12 @@ fn each_group_that_is_to_be_deleted_has_its_own_answer() {
     fixture.ask(2, leave("consumer", &member));
     // Old consumers that assign themselves commit under no name.
     fixture.ask(8, commit("", &[("t", 0, 1)]));
-    let answer = the!(DeleteGroups, fixture.ask(2, delete(&["consumer", "connect", "", "none"])));
+    let answer = body_of!(DeleteGroups, fixture.ask(2, delete(&["consumer", "connect", "", "none"])));
     let errors: Vec<_> = answer.results.iter().map(|one| one.error_code).collect();
     let expected = [ErrorCode::None, ErrorCode::NonEmptyGroup, ErrorCode::None, ErrorCode::GroupIdNotFound];
     assert_eq!(errors, expected.map(ErrorCode::code));
     assert_eq!(["consumer", "connect", ""].map(|it| fixture.described(it).group_state), ["Dead", "Stable", "Dead"]);
-    assert_eq!(the!(DeleteGroups, fixture.ask(2, delete(&[]))).results, []);
+    assert_eq!(body_of!(DeleteGroups, fixture.ask(2, delete(&[]))).results, []);
 }
 
 #[test]
@@ -58,7 +59,7 @@ fn only_positions_that_are_named_and_that_no_member_may_read_are_deleted() {
     let [consumer, worker] = running(&mut fixture);
     fixture.ask(8, commit_as("consumer", &consumer, &[("u", 1, 3)]));
     let request = delete_offsets("consumer", &[("t", 0), ("u", 0), ("u", 2), ("u", -1), ("none", 0)]);
-    let answer = the!(OffsetDelete, fixture.ask(0, request));
+    let answer = body_of!(OffsetDelete, fixture.ask(0, request));
     let errors: Vec<_> = answer.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!(errors, [ErrorCode::GroupSubscribedToTopic.code(), 0, unknown, unknown, unknown]);
@@ -93,7 +94,7 @@ fn who_joins_a_group_that_is_being_deleted_is_told_to_ask_again_and_begins_a_new
     let conns = [fixture.send(2, delete(&["g"])), fixture.send(3, join("g"))];
     fixture.cluster.release_disk_commands();
     assert_eq!(conns.map(|conn| error(&fixture.awaits(conn).0)), [ErrorCode::None, ErrorCode::NotCoordinator]);
-    assert_eq!(the!(JoinGroup, fixture.ask(3, join("g"))).generation_id, 1);
+    assert_eq!(body_of!(JoinGroup, fixture.ask(3, join("g"))).generation_id, 1);
 }
 
 #[test]
@@ -140,7 +141,7 @@ fn offsets_of_a_deleted_topic_are_removed_without_waiting_for_the_next_check() {
     let mut fixture =
         GroupFixture::new(1, |cluster| cluster.settings.groups.offsets_look_every = Duration::from_secs(600));
     fixture.ask(8, commit("g", &[("t", 0, 1), ("u", 0, 2), ("u", 1, 3)]));
-    fixture.ask(5, DeleteTopicsRequest { topic_names: vec!["u".into()], timeout_ms: 5_000, ..Default::default() });
+    fixture.ask(5, delete_request("u"));
     fixture.pass(TICK);
     assert_eq!(fixture.counted().expired, 2);
 }
@@ -153,7 +154,7 @@ fn after_a_leap_of_the_clock_nothing_is_old_but_positions_still_go_with_their_to
     fixture.ask(2, leave("empty", &member));
     fixture.ask(8, commit("g", &[("t", 0, 1), ("u", 0, 2)]));
     fixture.cluster.now.wall.0 += 24 * 60 * 60 * 1_000;
-    fixture.ask(5, DeleteTopicsRequest { topic_names: vec!["u".into()], timeout_ms: 5_000, ..Default::default() });
+    fixture.ask(5, delete_request("u"));
     fixture.create("u");
     assert_eq!(fixture.stands("g"), ["t/0@1"], "a new topic under the old name is read from anew");
     fixture.pass(100);
@@ -175,7 +176,7 @@ fn a_group_that_members_are_joining_is_neither_deleted_nor_forgotten() {
     }
     fixture.pass(RETENTION + TICK);
     assert_eq!(fixture.counted().states, [("PreparingRebalance", 1)].into(), "the one that was written still is");
-    assert_eq!(conns.map(|conn| the!(JoinGroup, fixture.awaits(conn).0).generation_id), [3, 1]);
+    assert_eq!(conns.map(|conn| body_of!(JoinGroup, fixture.awaits(conn).0).generation_id), [3, 1]);
 }
 
 #[test]

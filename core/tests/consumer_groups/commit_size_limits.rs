@@ -1,20 +1,19 @@
 //! Positions of a group come and go in entries of bounded size: a commit that is too large is told so, and very many are forgotten in parts.
 
-use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX, OFFSET_COMMIT_BYTES_MAX};
 use tidelog_protocol::time::Duration;
 
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{body_of, error_of};
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
 
 /// A broker that coordinates groups, with a topic `t` of so many partitions.
 fn coordinator(partitions: i32) -> TestCluster {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     cluster.open(ONE, CONN.0);
     cluster.ask(ONE, CONN, 4, FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() });
     cluster.pass(Duration::from_secs(1));
@@ -38,15 +37,15 @@ fn commit(
     let partitions = partitions.into_iter().map(partition).collect();
     let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
     let request = OffsetCommitRequest { group_id: group.into(), generation_id: -1, topics, ..Default::default() };
-    let ResponseBody::OffsetCommit(answer) = cluster.ask(ONE, CONN, 8, request) else { panic!("another answer") };
-    let error = |one: &OffsetCommitResponsePartition| ErrorCode::from_code(one.error_code).expect("a known code");
+    let answer = body_of!(OffsetCommit, cluster.ask(ONE, CONN, 8, request));
+    let error = |one: &OffsetCommitResponsePartition| error_of(one.error_code);
     answer.topics[0].partitions.iter().map(error).collect()
 }
 
 fn positions(cluster: &mut TestCluster, group: &str) -> usize {
     let groups = vec![OffsetFetchRequestGroup { group_id: group.into(), topics: None, ..Default::default() }];
     let request = OffsetFetchRequest { groups, ..Default::default() };
-    let ResponseBody::OffsetFetch(answer) = cluster.ask(ONE, CONN, 8, request) else { panic!("another answer") };
+    let answer = body_of!(OffsetFetch, cluster.ask(ONE, CONN, 8, request));
     answer.groups[0].topics.iter().map(|topic| topic.partitions.len()).sum()
 }
 
@@ -72,7 +71,7 @@ fn a_group_with_more_positions_than_fit_into_an_entry_is_deleted_whole() {
     let before = cluster.partition(ONE).commit;
     for expected in [ErrorCode::None, ErrorCode::GroupIdNotFound] {
         let request = DeleteGroupsRequest { groups_names: vec![group.clone()] };
-        let ResponseBody::DeleteGroups(answer) = cluster.ask(ONE, CONN, 2, request) else { panic!("another answer") };
+        let answer = body_of!(DeleteGroups, cluster.ask(ONE, CONN, 2, request));
         assert_eq!((answer.results[0].error_code, positions(&mut cluster, &group)), (expected.code(), 0));
     }
     assert!(cluster.partition(ONE).commit.0 > before.0 + 1, "it went in several entries");

@@ -6,10 +6,11 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::level::FeatureLevel;
 
 use super::support::*;
+use crate::support::requests::body_of;
 
 /// Error, broker, host and port, wherever the version has them.
 fn found(fixture: &mut GroupFixture, version: i16, key_type: i8) -> (i16, i32, String, i32) {
-    let answer = the!(FindCoordinator, fixture.ask(version, FindCoordinatorRequest { key_type, ..find("g") }));
+    let answer = body_of!(FindCoordinator, fixture.ask(version, FindCoordinatorRequest { key_type, ..find("g") }));
     match &answer.coordinators[..] {
         [] if version <= 3 => (answer.error_code, answer.node_id, answer.host, answer.port),
         [one] if one.key == "g" => (one.error_code, one.node_id, one.host.clone(), one.port),
@@ -60,7 +61,7 @@ fn the_topic_is_asked_for_once_however_many_look_for_a_coordinator() {
         fixture.cluster.release_disk_commands();
         for conn in conns {
             let (answer, waited) = fixture.awaits(conn);
-            assert_eq!(the!(FindCoordinator, answer).node_id, 1);
+            assert_eq!(body_of!(FindCoordinator, answer).node_id, 1);
             assert!(waited < 500, "it is answered when the topic is there");
         }
         commands(&fixture)
@@ -79,7 +80,7 @@ fn the_topic_is_compacted_from_the_level_on_that_can() {
             configuration_keys: Some(vec!["cleanup.policy".into()]),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let answer = the!(DescribeConfigs, fixture.ask(4, request));
+        let answer = body_of!(DescribeConfigs, fixture.ask(4, request));
         assert_eq!(answer.results[0].configs[0].value.as_deref(), Some(policy));
     }
 }

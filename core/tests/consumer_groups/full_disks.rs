@@ -4,9 +4,10 @@ use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
 
 use super::support::*;
+use crate::support::requests::body_of;
 
 fn set_full(fixture: &mut GroupFixture, full: bool) {
-    fixture.cluster.nodes.get_mut(&fixture.node).expect("the broker is running").disk.full = full;
+    fixture.cluster.disk(fixture.node).full = full;
 }
 
 /// Fills the disk, and then the journal until it rejects even the smallest commit.
@@ -52,11 +53,11 @@ fn rebalance_on_a_full_disk_times_out_and_completes_once_there_is_space() {
             [fixture.send(3, rejoin.clone()), fixture.send(3, join("new")), fixture.send(2, leave("g", "other"))];
         assert_eq!(fixture.told(3, heartbeat("g", &member)), ErrorCode::RebalanceInProgress);
         fixture.pass(timeout);
-        let errors = conns.map(|conn| fixture.heard(conn).as_ref().map(error));
+        let errors = conns.map(|conn| fixture.cluster.take_response(conn).as_ref().map(error));
         assert_eq!(errors, [Some(ErrorCode::CoordinatorNotAvailable); 3]);
     }
     set_full(&mut fixture, false);
-    let joined = the!(JoinGroup, fixture.ask(3, rejoin));
+    let joined = body_of!(JoinGroup, fixture.ask(3, rejoin));
     assert_eq!((joined.error_code, joined.generation_id, joined.member_id), (0, 2, member));
     assert_eq!(fixture.described("new").members, [], "a consumer that never received its id is no member");
 }
@@ -80,7 +81,7 @@ fn other_requests_do_not_wait_for_the_clients_timeout_on_a_full_disk() {
         fixture.send(4, ListGroupsRequest::default()),
     ];
     fixture.pass(fixture.cluster.settings.request_timeout.as_millis());
-    assert_eq!(conns.map(|conn| fixture.heard(conn).is_some()), [true; 6]);
+    assert_eq!(conns.map(|conn| fixture.cluster.take_response(conn).is_some()), [true; 6]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use super::support::*;
+use crate::support::requests::{body_of, delete_request};
 use crate::support::test_cluster::Seen;
 
 const GROUPS: usize = 2_500;
@@ -28,29 +29,29 @@ fn crowded() -> (GroupFixture, Vec<String>) {
 fn in_several_steps(fixture: &mut GroupFixture, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
     let conn = fixture.send(version, body);
     assert_eq!(fixture.told(3, heartbeat("other", "member")), ErrorCode::UnknownMemberId);
-    assert!(fixture.heard(conn).is_none(), "the request was finished in one step");
+    assert!(fixture.cluster.take_response(conn).is_none(), "the request was finished in one step");
     fixture.awaits(conn).0
 }
 
 #[test]
 fn large_requests_let_other_clients_through_and_cover_every_group() {
     let (mut fixture, names) = crowded();
-    let listed = the!(ListGroups, in_several_steps(&mut fixture, 4, ListGroupsRequest::default())).groups;
+    let listed = body_of!(ListGroups, in_several_steps(&mut fixture, 4, ListGroupsRequest::default())).groups;
     let mut listed: Vec<String> = listed.into_iter().map(|group| group.group_id).collect();
     listed.sort();
     assert_eq!(listed, names);
 
     let request = DescribeGroupsRequest { groups: names.clone(), ..Default::default() };
-    let described = the!(DescribeGroups, in_several_steps(&mut fixture, 5, request)).groups;
+    let described = body_of!(DescribeGroups, in_several_steps(&mut fixture, 5, request)).groups;
     assert!(described.iter().map(|it| (&it.group_id, &*it.group_state)).eq(names.iter().map(|name| (name, "Empty"))));
 
     let groups = names.iter().flat_map(|name| fetch_of(name, None).groups).collect();
     let request = OffsetFetchRequest { groups, ..Default::default() };
-    let fetched = the!(OffsetFetch, in_several_steps(&mut fixture, 8, request)).groups;
+    let fetched = body_of!(OffsetFetch, in_several_steps(&mut fixture, 8, request)).groups;
     assert!(fetched.iter().map(|it| (&it.group_id, it.topics.len())).eq(names.iter().map(|name| (name, 1))));
 
     let request = DeleteGroupsRequest { groups_names: names.clone() };
-    let deleted = the!(DeleteGroups, in_several_steps(&mut fixture, 2, request)).results;
+    let deleted = body_of!(DeleteGroups, in_several_steps(&mut fixture, 2, request)).results;
     assert!(deleted.iter().map(|it| (&it.group_id, it.error_code)).eq(names.iter().map(|name| (name, 0))));
     assert!(fixture.counted().states.is_empty());
 }
@@ -58,7 +59,7 @@ fn large_requests_let_other_clients_through_and_cover_every_group() {
 #[test]
 fn offsets_of_a_deleted_topic_are_removed_in_several_steps() {
     let (mut fixture, _) = crowded();
-    fixture.ask(5, DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() });
+    fixture.ask(5, delete_request("t"));
     assert!(fixture.counted().expired < GROUPS as u64);
     fixture.pass(200);
     assert_eq!(fixture.counted().expired, GROUPS as u64);

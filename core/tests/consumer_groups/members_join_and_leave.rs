@@ -8,6 +8,7 @@ use tidelog_protocol::limits::{GROUP_NAME_BYTES_MAX, GROUP_PROTOCOLS_MAX};
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
+use crate::support::requests::body_of;
 use crate::support::test_cluster::Seen;
 
 #[test]
@@ -43,13 +44,15 @@ fn a_consumer_is_told_its_id_first_from_version_4_on_and_of_no_protocol_by_null_
     let mut fixture = GroupFixture::alone();
     for version in 0..=9 {
         let group = format!("g{version}");
-        let mut answer = the!(JoinGroup, fixture.ask(version, join(&group)));
+        let mut answer = body_of!(JoinGroup, fixture.ask(version, join(&group)));
         let member = answer.member_id.clone();
         if version >= 4 {
             assert_eq!(answer.error_code, ErrorCode::MemberIdRequired.code(), "version {version}");
             assert_eq!(answer.protocol_name, (version < 7).then(String::new), "version {version}");
-            answer =
-                the!(JoinGroup, fixture.ask(version, JoinGroupRequest { member_id: member.clone(), ..join(&group) }));
+            answer = body_of!(
+                JoinGroup,
+                fixture.ask(version, JoinGroupRequest { member_id: member.clone(), ..join(&group) })
+            );
         }
         assert_eq!((answer.error_code, answer.generation_id, &answer.leader), (0, 1, &member), "version {version}");
         // Tools take it for the name of the client and a UUID.
@@ -64,7 +67,7 @@ fn a_static_leader_that_is_back_is_told_to_skip_the_assignment_from_version_9_on
     let request = JoinGroupRequest { group_instance_id: Some("one".into()), ..join("g") };
     fixture.member(request.clone());
     for (version, skips) in [(8, false), (9, true)] {
-        let answer = the!(JoinGroup, fixture.ask(version, request.clone()));
+        let answer = body_of!(JoinGroup, fixture.ask(version, request.clone()));
         assert_eq!((answer.generation_id, answer.skip_assignment), (1, skips));
         assert_eq!(answer.leader == answer.member_id, skips, "an older one would assign if it knew that it leads");
     }
@@ -90,7 +93,7 @@ fn a_member_leaves_by_itself_up_to_version_2_and_in_a_list_from_then_on() {
     assert_eq!(fixture.told(2, leave("g", &member)), ErrorCode::None);
     let member = fixture.member(join("h"));
     let members = ["stranger", &member].map(|id| MemberIdentity { member_id: id.into(), ..Default::default() });
-    let answer = the!(LeaveGroup, fixture.ask(3, LeaveGroupRequest { members: members.into(), ..leave("h", "") }));
+    let answer = body_of!(LeaveGroup, fixture.ask(3, LeaveGroupRequest { members: members.into(), ..leave("h", "") }));
     let each: Vec<_> = answer.members.iter().map(|one| (one.member_id.as_str(), one.error_code)).collect();
     assert_eq!((answer.error_code, each), (0, vec![("stranger", ErrorCode::UnknownMemberId.code()), (&member, 0)]));
     assert_eq!(["g", "h"].map(|group| fixture.described(group).group_state), ["Empty"; 2]);
@@ -117,7 +120,7 @@ fn a_rebalance_waits_as_long_as_members_asked_for_and_in_version_0_for_a_session
         // The first one never joins again.
         let conn = fixture.send(version, request);
         let (answer, waited) = fixture.awaits(conn);
-        assert_eq!((the!(JoinGroup, answer).members.len(), waited), (1, expected));
+        assert_eq!((body_of!(JoinGroup, answer).members.len(), waited), (1, expected));
     }
 }
 
@@ -127,7 +130,7 @@ fn a_consumer_that_hangs_up_before_it_knows_its_id_is_no_member() {
         GroupFixture::new(1, |cluster| cluster.settings.groups.initial_delay = Some(Duration::from_millis(200)));
     let [gone, stays] = [(); 2].map(|()| fixture.send(3, join("g")));
     fixture.cluster.inputs.push_back((fixture.node, Input::Closed { conn: gone }));
-    let answer = the!(JoinGroup, fixture.awaits(stays).0);
+    let answer = body_of!(JoinGroup, fixture.awaits(stays).0);
     assert_eq!((answer.leader, answer.members.len()), (answer.member_id, 1));
 }
 
@@ -210,7 +213,7 @@ fn unknown_partition_takes_precedence_over_the_group_error_and_that_over_the_met
             let offsets = &[("t", 9, 1), ("t", 0, 1), ("t", 1, 1)][..count];
             let mut request = OffsetCommitRequest { generation_id, ..commit_as("g", member, offsets) };
             request.topics[1].partitions[0].committed_metadata = Some("m".repeat(5_000));
-            let topics = the!(OffsetCommit, fixture.ask(8, request)).topics;
+            let topics = body_of!(OffsetCommit, fixture.ask(8, request)).topics;
             let codes: Vec<i16> = topics.iter().map(|topic| topic.partitions[0].error_code).collect();
             assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition, expected, expected].map(ErrorCode::code)[..count]);
         }

@@ -5,7 +5,6 @@ use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
-use crate::support::requests::set_config;
 use crate::support::test_cluster::TestCluster;
 
 const DAY_MS: u64 = 86_400_000;
@@ -23,7 +22,7 @@ fn pass_days(fixture: &mut GroupFixture, days: u64) {
 
 fn configure(fixture: &mut GroupFixture, topic: &str, name: &str, value: &str) {
     let conn = fixture.cluster.connect_to(fixture.node);
-    assert_eq!(set_config(&mut fixture.cluster, (fixture.node, conn), (2, topic), (name, Some(value))), Ok(()));
+    assert_eq!(fixture.cluster.set_config((fixture.node, conn), (2, topic), (name, Some(value))), Ok(()));
 }
 
 #[test]

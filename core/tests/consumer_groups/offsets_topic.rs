@@ -6,11 +6,10 @@ use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
 use super::support::{GroupFixture, OFFSETS, commit, error};
-use crate::support::requests::set_config;
 
 fn set(fixture: &mut GroupFixture, conn: u64, change: (&str, Option<&str>)) -> Result<(), (ErrorCode, String)> {
     let conn = fixture.cluster.open(fixture.node, 1_000 + conn);
-    set_config(&mut fixture.cluster, (fixture.node, conn), (2, OFFSETS), change)
+    fixture.cluster.set_config((fixture.node, conn), (2, OFFSETS), change)
 }
 
 #[test]

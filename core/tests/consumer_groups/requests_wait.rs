@@ -9,6 +9,7 @@ use tidelog_protocol::limits::GROUPS_ENTRY_BYTES_MAX;
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
+use crate::support::requests::{body_of, delete_request};
 
 /// Nothing is committed in a partition while such messages are lost, but its leader is elected and stays.
 fn confirms_entries(_: NodeId, _: NodeId, envelope: &Envelope) -> bool {
@@ -54,7 +55,7 @@ fn requests_wait_for_a_coordinator_that_begins_and_are_served_from_what_the_last
     let mut errors: Vec<_> = conns.into_iter().map(|conn| error(&fixture.awaits(conn).0)).collect();
     assert_eq!(errors.pop(), Some(ErrorCode::GroupIdNotFound));
     assert!(errors.iter().all(|error| *error == ErrorCode::None), "{errors:?}");
-    assert_eq!(the!(ListGroups, fixture.awaits(list).0).groups[0].group_id, "g");
+    assert_eq!(body_of!(ListGroups, fixture.awaits(list).0).groups[0].group_id, "g");
 }
 
 #[test]
@@ -141,8 +142,8 @@ fn commit_for_an_unknown_topic_fails_after_half_a_second() {
 fn commit_for_the_id_of_a_deleted_topic_fails_at_once() {
     let mut fixture = GroupFixture::new(2, |_| {});
     let (id, _) = fixture.cluster.nodes[&fixture.node].broker.inspect().topic("t").expect("the topic exists");
-    let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() };
-    assert_eq!(the!(DeleteTopics, fixture.ask(5, delete)).responses[0].error_code, 0);
+    let delete = delete_request("t");
+    assert_eq!(body_of!(DeleteTopics, fixture.ask(5, delete)).responses[0].error_code, 0);
     let mut request = commit("g", &[("", 0, 1)]);
     request.topics[0].topic_id = id;
     assert_eq!(fixture.told(10, request), ErrorCode::UnknownTopicId);
@@ -169,11 +170,11 @@ fn a_fetch_is_answered_as_soon_as_the_commit_before_it_on_its_connection_is_dura
     let conn = fixture.send(8, commit("g", &[("t", 0, 2)]));
     fixture.send_on(conn, 7, fetch("g"));
     let other = fixture.send(7, fetch("g"));
-    assert_eq!(fixture.heard(other).map(positions), Some(vec!["t/0@1".into()]));
+    assert_eq!(fixture.cluster.take_response(other).map(positions), Some(vec!["t/0@1".into()]));
     fixture.pass(100);
     fixture.cluster.release_disk_commands();
-    assert_eq!(fixture.heard(conn).as_ref().map(error), Some(ErrorCode::None));
-    assert_eq!(fixture.heard(conn).map(positions), Some(vec!["t/0@2".into()]));
+    assert_eq!(fixture.cluster.take_response(conn).as_ref().map(error), Some(ErrorCode::None));
+    assert_eq!(fixture.cluster.take_response(conn).map(positions), Some(vec!["t/0@2".into()]));
 }
 
 #[test]
@@ -188,7 +189,10 @@ fn commits_that_gather_behind_a_write_share_entries_as_far_as_they_fit() {
         fixture.cluster.slow = |_| true;
         let conns = [&small, &gathers, &gathers].map(|request| fixture.send(8, request.clone()));
         fixture.cluster.release_disk_commands();
-        assert_eq!(conns.map(|conn| fixture.heard(conn).as_ref().map(error)), [Some(ErrorCode::None); 3]);
+        assert_eq!(
+            conns.map(|conn| fixture.cluster.take_response(conn).as_ref().map(error)),
+            [Some(ErrorCode::None); 3]
+        );
         assert_eq!(fixture.replica(fixture.node).commit.0 - before.0, 1 + entries);
     }
 }

@@ -9,7 +9,7 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
+use crate::support::requests::{body_of, create_request, error_of};
 use crate::support::test_cluster::TestCluster;
 
 pub(super) const OFFSETS: &str = "__consumer_offsets";
@@ -18,22 +18,10 @@ pub(super) const TICK: u64 = 20;
 pub(super) const SUBSCRIPTION: Bytes = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b't']);
 pub(super) const ASSIGNMENT: Bytes = Bytes::from_static(b"all of it");
 
-/// Unwraps a response of the given type.
-macro_rules! the {
-    ($kind:ident, $answer:expr) => {
-        match $answer {
-            tidelog_protocol::kafka::ResponseBody::$kind(answer) => answer,
-            other => panic!("another answer: {other:?}"),
-        }
-    };
-}
-pub(super) use the;
-
 /// A cluster, and the broker that receives the test's requests.
 pub(super) struct GroupFixture {
     pub(super) cluster: TestCluster,
     pub(super) node: NodeId,
-    conns: u64,
 }
 
 impl GroupFixture {
@@ -43,10 +31,8 @@ impl GroupFixture {
         let mut cluster = TestCluster::empty(nodes);
         cluster.settings.groups.offsets_partitions = 1;
         prepare(&mut cluster);
-        (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
-        cluster.settle();
-        cluster.ready();
-        Self { cluster, node: NodeId(1), conns: 0 }
+        cluster.start_all();
+        Self { cluster, node: NodeId(1) }
     }
 
     /// Starts `nodes` brokers, finds the coordinator, and creates the topics `t` and `u` with two partitions each.
@@ -54,7 +40,7 @@ impl GroupFixture {
         let mut fixture = Self::bare(nodes, prepare);
         fixture.create("t");
         fixture.create("u");
-        let found = the!(FindCoordinator, fixture.ask(3, find("g")));
+        let found = body_of!(FindCoordinator, fixture.ask(3, find("g")));
         fixture.node = NodeId(found.node_id.try_into().expect("there is a coordinator"));
         fixture.pass(100);
         fixture
@@ -70,8 +56,7 @@ impl GroupFixture {
 
     /// Sends a request on a new connection.
     pub(super) fn send(&mut self, version: i16, body: impl Into<RequestBody>) -> ConnId {
-        self.conns += 1;
-        let conn = self.cluster.open(self.node, self.conns);
+        let conn = self.cluster.connect_to(self.node);
         self.send_on(conn, version, body);
         conn
     }
@@ -80,16 +65,10 @@ impl GroupFixture {
         self.cluster.send(self.node, conn, version, &body.into());
     }
 
-    /// Returns the next response on a connection, if it has arrived.
-    pub(super) fn heard(&mut self, conn: ConnId) -> Option<ResponseBody> {
-        let at = self.cluster.answers.iter().position(|(_, to, _)| *to == conn)?;
-        Some(self.cluster.answers.remove(at).2.body)
-    }
-
     /// Waits for the next response on a connection. Also returns the wait in milliseconds.
     pub(super) fn awaits(&mut self, conn: ConnId) -> (ResponseBody, u64) {
         for ticks in 0..500 {
-            if let Some(answer) = self.heard(conn) {
+            if let Some(answer) = self.cluster.take_response(conn) {
                 return (answer, ticks * TICK);
             }
             self.pass(TICK);
@@ -106,20 +85,17 @@ impl GroupFixture {
     #[track_caller]
     pub(super) fn told(&mut self, version: i16, body: impl Into<RequestBody>) -> ErrorCode {
         let conn = self.send(version, body);
-        error(&self.heard(conn).expect("it is answered at once"))
+        error(&self.cluster.take_response(conn).expect("it is answered at once"))
     }
 
     pub(super) fn create(&mut self, name: &str) {
-        let topic =
-            CreatableTopic { name: name.into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
-        assert_eq!(the!(CreateTopics, self.ask(7, request)).topics[0].error_code, 0);
+        assert_eq!(body_of!(CreateTopics, self.ask(7, create_request((name, 2, 1), &[]))).topics[0].error_code, 0);
     }
 
     /// Joins and syncs as the only member of a group, in generation 1. Returns the member id.
     pub(super) fn member(&mut self, request: JoinGroupRequest) -> String {
         let (group, version) = (request.group_id.clone(), if request.group_instance_id.is_some() { 5 } else { 3 });
-        let member = the!(JoinGroup, self.ask(version, request)).member_id;
+        let member = body_of!(JoinGroup, self.ask(version, request)).member_id;
         assert_eq!(error(&self.ask(4, sync(&group, &member))), ErrorCode::None);
         member
     }
@@ -130,7 +106,7 @@ impl GroupFixture {
     }
 
     pub(super) fn described(&mut self, group: &str) -> DescribedGroup {
-        the!(DescribeGroups, self.ask(5, describe(group))).groups.remove(0)
+        body_of!(DescribeGroups, self.ask(5, describe(group))).groups.remove(0)
     }
 
     pub(super) fn counted(&self) -> ConsumerGroups {
@@ -160,13 +136,13 @@ pub(super) fn error(answer: &ResponseBody) -> ErrorCode {
         ResponseBody::DeleteGroups(it) => it.results[0].error_code,
         other => panic!("no answer about groups: {other:?}"),
     };
-    ErrorCode::from_code(code).expect("a known code")
+    error_of(code)
 }
 
 /// Returns the offsets in an OffsetFetch response up to version 7, as `topic/partition@offset`.
 pub(super) fn positions(answer: ResponseBody) -> Vec<String> {
     assert_eq!(error(&answer), ErrorCode::None);
-    let topics = the!(OffsetFetch, answer).topics;
+    let topics = body_of!(OffsetFetch, answer).topics;
     let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (&topic.name, one)));
     all.map(|(topic, one)| format!("{topic}/{}@{}", one.partition_index, one.committed_offset)).collect()
 }

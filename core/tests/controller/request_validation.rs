@@ -18,6 +18,7 @@ use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::TOPIC_PARTITIONS_MAX;
 
 use crate::support::controller::{Cluster, assert_rejected, assigned, name, origin};
+use crate::support::requests::error_of;
 
 const OFFSETS: &str = "__consumer_offsets";
 
@@ -55,7 +56,7 @@ fn create(cluster: &Cluster, name: &str, config: &str) -> Result<Command, Reject
     {
         CreateStep::Propose(create) => Ok(Command::CreateTopic(create)),
         CreateStep::Answer(result) => {
-            let error = ErrorCode::from_code(result.error_code).expect("a known code");
+            let error = error_of(result.error_code);
             Err(Rejection::new(error, result.error_message.unwrap_or_default()))
         }
     }

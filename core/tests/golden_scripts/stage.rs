@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_broker::effect::Input;
 use tidelog_protocol::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, ProducerId, RaftGroupId, TopicId};
 use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::*;
@@ -146,7 +145,7 @@ impl Stage {
                 self.cluster.grow(words.number(0) as u32);
                 for node in 1..=words.number(0) as u32 {
                     self.version(NodeId(node), &words);
-                    self.cluster.start(NodeId(node), MemoryDisk::default(), 1);
+                    self.cluster.start_empty(NodeId(node));
                 }
                 self.cluster.settle();
                 if verb == "brokers" {
@@ -158,8 +157,8 @@ impl Stage {
             "hide" => self.hidden = rest.split(", ").map(str::to_owned).collect(),
             "cut" => drop(self.cluster.cut_off.insert(words.node(0))),
             "join" => drop(self.cluster.cut_off.remove(&words.node(0))),
-            "full" => self.cluster.nodes.get_mut(&words.node(0)).expect("it runs").disk.full = true,
-            "room" => self.cluster.nodes.get_mut(&words.node(0)).expect("it runs").disk.full = false,
+            "full" => self.cluster.disk(words.node(0)).full = true,
+            "room" => self.cluster.disk(words.node(0)).full = false,
             "kill" | "stop" => self.end(words.node(0), verb == "stop"),
             "start" | "wipe" | "tear" | "flip" => self.while_down(verb, &words),
             _ => self.request(verb, &words, waits),
@@ -175,8 +174,7 @@ impl Stage {
 
     fn end(&mut self, node: NodeId, orderly: bool) {
         if orderly {
-            self.cluster.inputs.push_back((node, Input::Stop));
-            self.cluster.settle();
+            self.cluster.begin_shutdown(node);
             while !self.cluster.nodes[&node].stopped {
                 self.cluster.pass(Duration::from_millis(10));
             }

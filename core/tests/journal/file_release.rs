@@ -2,16 +2,15 @@
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::Effect;
-use tidelog_protocol::id::{FileKind, NodeId};
+use tidelog_protocol::id::FileKind;
+use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::limits::RELEASED_AT_ONCE;
 use tidelog_protocol::time::Duration;
 
-use crate::support::requests::batch;
-use crate::support::test_cluster::{Seen, TestCluster};
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, Seen, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const PARTITIONS: i32 = 200;
 
 fn is_state(command: &DiskCommand) -> bool {
@@ -32,18 +31,13 @@ fn produce_to_all(cluster: &mut TestCluster, conn: u64) {
     cluster.send(ONE, conn, 11, &RequestBody::from(request));
     cluster.pass(Duration::from_millis(100));
     let (.., answer) = cluster.answers.pop().expect("an answer");
-    let ResponseBody::Produce(answer) = answer.body else { panic!("another answer") };
+    let answer = body_of!(Produce, answer.body);
     assert!(answer.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
-}
-
-fn journal_files(cluster: &TestCluster) -> usize {
-    cluster.nodes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Journal).count()
 }
 
 #[test]
 fn a_few_partitions_at_a_time_make_a_checkpoint() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", PARTITIONS, 1), &[]), 0);
     cluster.watch = Some(|_, _, seen| match seen {
@@ -54,10 +48,14 @@ fn a_few_partitions_at_a_time_make_a_checkpoint() {
     produce_to_all(&mut cluster, 2);
     produce_to_all(&mut cluster, 3);
     cluster.pass(Duration::from_secs(1));
-    let (begun, most) = (cluster.log.len() as u64, journal_files(&cluster));
+    let (begun, most) = (cluster.log.len() as u64, cluster.files(ONE, FileKind::Journal).len());
     assert!((RELEASED_AT_ONCE / 2..=RELEASED_AT_ONCE).contains(&begun), "{begun} checkpoints at the same time");
     cluster.release_disk_commands();
     cluster.pass(Duration::from_secs(3));
     assert!(cluster.log.len() as u64 > 3 * RELEASED_AT_ONCE - 10, "the others follow: {}", cluster.log.len());
-    assert!(journal_files(&cluster) < most, "{} journal files of {most}", journal_files(&cluster));
+    assert!(
+        cluster.files(ONE, FileKind::Journal).len() < most,
+        "{} journal files of {most}",
+        cluster.files(ONE, FileKind::Journal).len()
+    );
 }

@@ -2,17 +2,13 @@
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::log::{Done, Read, ReadError, SnapshotReceiver};
-use tidelog_protocol::id::{FileId, FileKind, Offset, ProducerId};
+use tidelog_protocol::id::{FileKind, Offset, ProducerId};
 
 use super::replica::{END, PIECE_BYTES, Replica};
 use super::transaction_history::History;
 
 /// Producer 1 aborts 1..=8 across three segments, producer 2 aborts 2..=3 and 9..=10, and producer 3 commits.
 const SCRIPT: &str = "a 1b 2c 2- | 3d 1e 3+ | f 1- | 2g 2- h";
-
-fn index_files(replica: &Replica) -> Vec<FileId> {
-    replica.disk.files.keys().copied().filter(|file| file.kind() == FileKind::SegmentIndex).collect()
-}
 
 fn assert_lists_overlapping_transactions(replica: &mut Replica) {
     for (from, below, aborted) in [
@@ -70,14 +66,14 @@ fn transaction_that_begins_below_the_log_start_is_listed() {
     replica.log.set_log_start(Offset(3));
     history.run(&mut replica.log, "1- 2-");
     replica.checkpoint();
-    assert_eq!(index_files(&replica), [], "the first segment is deleted with its index");
+    assert_eq!(replica.disk.files_of(FileKind::SegmentIndex), [], "the first segment is deleted with its index");
     assert_eq!(replica.read_committed(3, 4), Ok((vec![3], vec![(1, 0), (2, 1)])));
 }
 
 #[test]
 fn read_fails_if_its_records_are_deleted_before_the_list_is_complete() {
     let mut replica = Replica::on_disk(1, "1a 2b | 1- | 2- | c");
-    let later_index = index_files(&replica)[1];
+    let later_index = replica.disk.files_of(FileKind::SegmentIndex)[1];
     assert!(matches!(replica.log.read_committed(Offset(0), END, 10_000, true), (Read::Pending(_), _)));
     let read = replica.hold(|it| matches!(it, DiskCommand::Read { file, .. } if *file == later_index));
     replica.log.set_log_start(Offset(4));
@@ -88,7 +84,7 @@ fn read_fails_if_its_records_are_deleted_before_the_list_is_complete() {
 #[test]
 fn damaged_index_fails_the_read_and_is_repaired_by_a_snapshot() {
     let mut replica = Replica::on_disk(1, SCRIPT);
-    let index = index_files(&replica)[2];
+    let index = replica.disk.files_of(FileKind::SegmentIndex)[2];
     replica.flip(index, 20);
     assert!(matches!(replica.read_committed(0, 4), Err(ReadError::Damaged { file, .. }) if file == index));
     assert_eq!(replica.damaged(), Some(index));
@@ -101,7 +97,7 @@ fn damaged_index_fails_the_read_and_is_repaired_by_a_snapshot() {
 #[test]
 fn scrub_finds_a_damaged_entry() {
     let mut replica = Replica::on_disk(1, SCRIPT);
-    let index = index_files(&replica)[0];
+    let index = replica.disk.files_of(FileKind::SegmentIndex)[0];
     replica.flip(index, 30);
     replica.log.begin_scrub();
     while replica.log.continue_scrub() {

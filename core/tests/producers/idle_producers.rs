@@ -1,12 +1,10 @@
 //! The state of an idle producer is dropped, even if its partition never receives another batch.
 
 use tidelog_protocol::id::NodeId;
-use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{DescribeProducersRequest, TopicRequest};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
+use crate::support::requests::{batch, body_of};
 use crate::support::test_cluster::TestCluster;
 
 const NODE: NodeId = NodeId(1);
@@ -15,7 +13,7 @@ fn producer_count(cluster: &mut TestCluster, conn: u64) -> usize {
     let conn = cluster.open(NODE, conn);
     let topics = vec![TopicRequest { name: "t".into(), partition_indexes: vec![0] }];
     let response = cluster.ask(NODE, conn, 0, DescribeProducersRequest { topics });
-    let ResponseBody::DescribeProducers(response) = response else { panic!("unexpected response") };
+    let response = body_of!(DescribeProducers, response);
     let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     partition.active_producers.len()
@@ -25,7 +23,7 @@ fn producer_count(cluster: &mut TestCluster, conn: u64) -> usize {
 fn idle_producer_expires_on_an_idle_partition_and_stays_expired_after_a_restart() {
     let mut cluster = TestCluster::empty(1);
     cluster.settings.producer_expires_after = Duration::from_secs(5);
-    cluster.start(NODE, MemoryDisk::default(), 1);
+    cluster.start_empty(NODE);
     cluster.settle();
     let conn = cluster.open(NODE, 1);
     assert_eq!(cluster.create(NODE, conn, ("t", 1, 1), &[]), 0);

@@ -7,7 +7,7 @@ use tidelog_protocol::id::{ConnId, NodeId};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::Duration;
 
-use crate::support::requests::{batch, produce};
+use crate::support::requests::{batch, body_of, produce};
 use crate::support::test_cluster::TestCluster;
 
 const NONE: i16 = 0;
@@ -16,7 +16,6 @@ const MOMENT: Duration = Duration::from_millis(10);
 /// Three brokers, a partition, a producer whose first record is in it, and a broker that does not lead, but will.
 fn new_cluster() -> (TestCluster, NodeId) {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("t", 1, 3), &[]), 0);
     cluster.pass(Duration::from_secs(1));
@@ -34,10 +33,7 @@ fn send(cluster: &mut TestCluster, node: NodeId, conn: ConnId, sequence: i32) ->
 
 /// The error codes of what was answered.
 fn told(cluster: &TestCluster) -> Vec<i16> {
-    let code = |response: &ResponseBody| match response {
-        ResponseBody::Produce(response) => response.responses[0].partition_responses[0].error_code,
-        other => panic!("{other:?}"),
-    };
+    let code = |response: &ResponseBody| body_of!(Produce, response).responses[0].partition_responses[0].error_code;
     cluster.answers.iter().map(|(.., response)| code(&response.body)).collect()
 }
 

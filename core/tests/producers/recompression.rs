@@ -1,22 +1,19 @@
 //! Topics with a `compression.type`: the leader stores every batch with the topic's codec.
 
 use bytes::Bytes;
-use tidelog_protocol::id::{ConnId, NodeId, ProducerId};
+use tidelog_protocol::id::{ConnId, ProducerId};
 use tidelog_protocol::kafka::batch::{Builder, Check, Compression, Compressor, StoredView, views};
 use tidelog_protocol::kafka::messages::ProduceRequest;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody};
 use tidelog_protocol::time::Timestamp;
 
 use crate::support::requests::produce;
-use crate::support::requests::set_config;
-use crate::support::test_cluster::TestCluster;
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
 
 fn broker(configs: &[(&str, &str)]) -> TestCluster {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     cluster.open(ONE, CONN.0);
     assert_eq!(cluster.create(ONE, CONN, ("t", 1, 1), configs), 0);
     cluster
@@ -89,7 +86,7 @@ fn broker_default_applies_unless_the_topic_keeps_the_producers_codec() {
     let mut cluster = broker(&[]);
     let changes = [((4, ""), "zstd", Compression::Zstd), ((2, "t"), "producer", Compression::Snappy)];
     for (sequence, (resource, value, expected)) in (0..).zip(changes) {
-        assert_eq!(set_config(&mut cluster, (ONE, CONN), resource, ("compression.type", Some(value))), Ok(()));
+        assert_eq!(cluster.set_config((ONE, CONN), resource, ("compression.type", Some(value))), Ok(()));
         cluster.produce(ONE, CONN, "t", compressed(Compression::Snappy, sequence));
         assert_eq!(stored(&mut cluster, sequence.into()).header().compression, expected);
     }

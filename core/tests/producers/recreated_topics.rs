@@ -3,34 +3,27 @@
 
 use tidelog_broker::coverage;
 use tidelog_protocol::id::{ConnId, NodeId};
-use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::{BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX};
 use tidelog_protocol::time::Duration;
 
 use crate::support::requests::batch;
-use crate::support::requests::delete_topic;
-use crate::support::test_cluster::TestCluster;
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const NONE: i16 = 0;
 const EARLY: i16 = ErrorCode::OutOfOrderSequenceNumber.code();
 const UNKNOWN: i16 = ErrorCode::UnknownTopicOrPartition.code();
 
 fn create(cluster: &mut TestCluster) {
     let replicas = cluster.nodes.len() as i16;
-    let conn = cluster.open(ONE, 1_000 + cluster.nodes[&ONE].next_request);
+    let conn = cluster.connect_to(ONE);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, replicas), &[]), 0);
     cluster.pass(Duration::from_secs(1));
 }
 
-/// A producer id from this broker.
-fn producer(cluster: &mut TestCluster, node: NodeId) -> i64 {
-    let conn = cluster.open(node, 1_000 + cluster.nodes[&node].next_request);
-    let request = InitProducerIdRequest { producer_id: -1, producer_epoch: -1, ..InitProducerIdRequest::default() };
-    let ResponseBody::InitProducerId(id) = cluster.ask(node, conn, 4, request) else { panic!("another answer") };
-    assert_eq!(id.error_code, 0);
-    id.producer_id
+fn delete(cluster: &mut TestCluster) {
+    assert_eq!(cluster.delete_topic(ONE, "t"), 0);
+    cluster.pass(Duration::from_secs(1));
 }
 
 /// Sends one record, on a connection.
@@ -42,20 +35,19 @@ fn send_on(cluster: &mut TestCluster, node: NodeId, conn: ConnId, producer: i64,
 /// Sends one record to the leader, on a connection of its own.
 fn send(cluster: &mut TestCluster, producer: i64, sequence: i32) -> (i16, i64) {
     let leader = cluster.leader();
-    let conn = cluster.open(leader, 1_000 + cluster.nodes[&leader].next_request);
+    let conn = cluster.connect_to(leader);
     send_on(cluster, leader, conn, producer, sequence)
 }
 
 /// Some brokers, and a producer that wrote three records into a topic that was deleted and made again since.
 fn outlived(brokers: u32) -> (TestCluster, i64) {
     let mut cluster = TestCluster::new(brokers);
-    cluster.ready();
-    let id = producer(&mut cluster, ONE);
+    let id = cluster.new_producer_id(ONE);
     create(&mut cluster);
     for sequence in 0..3 {
         assert_eq!(send(&mut cluster, id, sequence), (NONE, i64::from(sequence)));
     }
-    delete_topic(&mut cluster);
+    delete(&mut cluster);
     create(&mut cluster);
     (cluster, id)
 }
@@ -73,8 +65,8 @@ fn a_producer_goes_on_where_it_was() {
 fn once_more_and_after_restarts() {
     let (mut cluster, id) = outlived(1);
     assert_eq!(send(&mut cluster, id, 3), (NONE, 0));
-    let silent = producer(&mut cluster, ONE);
-    delete_topic(&mut cluster);
+    let silent = cluster.new_producer_id(ONE);
+    delete(&mut cluster);
     create(&mut cluster);
     cluster.restart(ONE);
     cluster.ready();
@@ -89,15 +81,14 @@ fn once_more_and_after_restarts() {
 #[test]
 fn whoever_is_younger_than_the_deletion_begins_at_zero() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
-    let id = producer(&mut cluster, ONE);
+    let id = cluster.new_producer_id(ONE);
     create(&mut cluster);
     assert_eq!(send(&mut cluster, id, 1).0, EARLY, "the topic has no predecessor, although the producer is older");
-    delete_topic(&mut cluster);
+    delete(&mut cluster);
     // Another life of the broker gives out ids of another block.
     cluster.restart(ONE);
     cluster.ready();
-    let younger = producer(&mut cluster, ONE);
+    let younger = cluster.new_producer_id(ONE);
     create(&mut cluster);
     assert!(younger / 1_000 > id / 1_000);
     assert_eq!(
@@ -112,8 +103,8 @@ fn whoever_is_younger_than_the_deletion_begins_at_zero() {
 #[test]
 fn every_replica_knows_who_may_go_on() {
     let (mut cluster, id) = outlived(3);
-    let others: Vec<i64> = (0..3).map(|_| producer(&mut cluster, ONE)).collect();
-    delete_topic(&mut cluster);
+    let others: Vec<i64> = (0..3).map(|_| cluster.new_producer_id(ONE)).collect();
+    delete(&mut cluster);
     create(&mut cluster);
     for (nth, node) in (1..=3).map(NodeId).enumerate() {
         cluster.until_leads(node);
@@ -149,7 +140,7 @@ fn a_replica_that_copies_its_files_knows_it_too() {
 #[test]
 fn what_follows_a_batch_that_found_no_topic_is_to_be_sent_again_with_it() {
     let (mut cluster, id) = outlived(1);
-    delete_topic(&mut cluster);
+    delete(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 3).0, UNKNOWN);
     create(&mut cluster);
@@ -164,7 +155,7 @@ fn what_follows_a_batch_that_found_no_topic_is_to_be_sent_again_with_it() {
 #[test]
 fn however_many_were_turned_away_before_it() {
     let (mut cluster, id) = outlived(1);
-    delete_topic(&mut cluster);
+    delete(&mut cluster);
     let conn = cluster.open(ONE, 3);
     // More than can be behind the first: its producer sent that again elsewhere, maybe. What is turned away counts by itself.
     for sequence in 3..9 {
@@ -182,7 +173,7 @@ fn however_many_were_turned_away_before_it() {
 #[test]
 fn who_never_sends_again_is_let_through_at_last() {
     let (mut cluster, id) = outlived(1);
-    delete_topic(&mut cluster);
+    delete(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 3).0, UNKNOWN);
     create(&mut cluster);
@@ -195,7 +186,7 @@ fn who_never_sends_again_is_let_through_at_last() {
 #[test]
 fn who_passes_over_what_found_no_topic_begins_with_the_next() {
     let (mut cluster, id) = outlived(1);
-    delete_topic(&mut cluster);
+    delete(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 3).0, UNKNOWN);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 4).0, UNKNOWN);
@@ -209,8 +200,7 @@ fn who_passes_over_what_found_no_topic_begins_with_the_next() {
 #[test]
 fn who_may_not_begin_anywhere_is_not_held_back_but_told_of_its_gap() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
-    let (id, conn) = (producer(&mut cluster, ONE), cluster.open(ONE, 3));
+    let (id, conn) = (cluster.new_producer_id(ONE), cluster.open(ONE, 3));
     let in_flight = 1 + BATCHES_BEHIND_MAX as i32;
     for sequence in 0..in_flight {
         assert_eq!(send_on(&mut cluster, ONE, conn, id, sequence).0, UNKNOWN);
@@ -222,7 +212,7 @@ fn who_may_not_begin_anywhere_is_not_held_back_but_told_of_its_gap() {
 #[test]
 fn an_heir_that_begins_at_zero_keeps_its_order_too() {
     let (mut cluster, id) = outlived(1);
-    delete_topic(&mut cluster);
+    delete(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 0).0, UNKNOWN);
     create(&mut cluster);

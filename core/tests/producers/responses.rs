@@ -1,16 +1,15 @@
 //! The layout of Produce responses.
 
 use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::Records;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{Records, ResponseBody};
 
-use crate::support::requests::batch;
+use crate::support::requests::{batch, body_of};
 use crate::support::test_cluster::TestCluster;
 
 #[test]
 fn response_joins_adjacent_entries_of_a_topic_and_omits_empty_ones() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("t", 3, 1), &[]), 0);
     let partition = |&index: &i32| PartitionProduceData { index, records: Some(Records::from(batch(None, &["x"], 1))) };
@@ -21,7 +20,7 @@ fn response_joins_adjacent_entries_of_a_topic_and_omits_empty_ones() {
         ..TopicProduceData::default()
     });
     let request = ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: topic_data.into(), ..Default::default() };
-    let ResponseBody::Produce(response) = cluster.ask(NodeId(1), conn, 11, request) else { panic!("not Produce") };
+    let response = body_of!(Produce, cluster.ask(NodeId(1), conn, 11, request));
     let results = response.responses.iter().map(|topic| {
         (topic.name.as_str(), topic.partition_responses.iter().map(|it| (it.index, it.error_code)).collect())
     });

@@ -3,40 +3,31 @@
 
 use bytes::{Bytes, BytesMut};
 use tidelog_broker::controller::configs::definition;
-use tidelog_protocol::id::{ConnId, NodeId, ProducerId};
+use tidelog_protocol::id::{ConnId, ProducerId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::limits::RECORD_ERRORS_MAX;
 use tidelog_protocol::time::{Duration, Timestamp};
 
-use crate::support::requests::{batch, produce};
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{batch, batch_with_times, body_of, produce};
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const NONE: i16 = 0;
 const INVALID: i16 = ErrorCode::InvalidTimestamp.code();
 const HOUR: i64 = 3_600_000;
 
 fn new_cluster(configs: &[(&str, &str)]) -> (TestCluster, ConnId, i64) {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), configs), 0);
     let now = cluster.now.wall.0;
     (cluster, conn, now)
 }
 
-/// A batch with records of these times.
-fn times(timestamps: &[i64]) -> Bytes {
-    let mut builder = Builder::new();
-    timestamps.iter().for_each(|at| builder.push(Timestamp(*at), None, Some(b"x"), &[]));
-    builder.build()
-}
-
 /// The same, where the header speaks of another largest time.
 fn lying(timestamps: &[i64], largest: i64) -> Bytes {
-    sealed(times(timestamps), |bytes| bytes[35..43].copy_from_slice(&largest.to_be_bytes()))
+    sealed(batch_with_times(timestamps), |bytes| bytes[35..43].copy_from_slice(&largest.to_be_bytes()))
 }
 
 fn sealed(batch: Bytes, change: impl FnOnce(&mut BytesMut)) -> Bytes {
@@ -64,7 +55,7 @@ fn send(cluster: &mut TestCluster, conn: ConnId, records: Bytes) -> PartitionPro
 }
 
 fn code(cluster: &mut TestCluster, conn: ConnId, timestamps: &[i64]) -> i16 {
-    send(cluster, conn, times(timestamps)).error_code
+    send(cluster, conn, batch_with_times(timestamps)).error_code
 }
 
 #[test]
@@ -96,7 +87,7 @@ fn both_bounds_are_the_topics() {
 fn each_record_at_fault_is_named_in_kafkas_words() {
     let (mut cluster, conn, now) = new_cluster(&[("message.timestamp.before.max.ms", "60000")]);
     let range = format!("within [{}, {}]", now - 60_000, now + HOUR);
-    let all = times(&[now, now + 2 * HOUR, now + 1, 7]);
+    let all = batch_with_times(&[now, now + 2 * HOUR, now + 1, 7]);
     for records in [all.clone(), snappy(all)] {
         let answer = send(&mut cluster, conn, records);
         let error = |at: i32, time: i64| BatchIndexAndErrorMessage {
@@ -115,7 +106,7 @@ fn each_record_at_fault_is_named_in_kafkas_words() {
         };
         assert_eq!(answer, expected);
     }
-    let many = send(&mut cluster, conn, times(&vec![7; RECORD_ERRORS_MAX + 5]));
+    let many = send(&mut cluster, conn, batch_with_times(&vec![7; RECORD_ERRORS_MAX + 5]));
     assert_eq!((many.error_code, many.record_errors.len()), (INVALID, RECORD_ERRORS_MAX));
 }
 
@@ -170,9 +161,7 @@ fn a_refusal_leaves_the_sequence_as_it_was() {
 #[test]
 fn older_answers_have_only_the_code() {
     let (mut cluster, conn, now) = new_cluster(&[]);
-    let ResponseBody::Produce(answer) = cluster.ask(ONE, conn, 7, produce("t", times(&[now + 2 * HOUR]))) else {
-        panic!("another answer")
-    };
+    let answer = body_of!(Produce, cluster.ask(ONE, conn, 7, produce("t", batch_with_times(&[now + 2 * HOUR]))));
     let answer = &answer.responses[0].partition_responses[0];
     assert_eq!((answer.error_code, answer.record_errors.len(), &answer.error_message), (INVALID, 0, &None));
     assert_eq!(send(&mut cluster, conn, batch(None, &["x"], now)).error_code, NONE);

@@ -4,9 +4,11 @@ use crate::support::codec::{frame, header};
 #[allow(dead_code)]
 use bytes::Bytes;
 use tidelog_protocol::kafka::{
-    ApiKey, ErrorCode, FrameReader, Malformed, RequestBody, Response, ResponseBody, SUPPORTED, api_versions_response,
-    decode_request, decode_response,
+    ApiKey, ErrorCode, FrameReader, Malformed, RequestBody, Response, SUPPORTED, api_versions_response, decode_request,
+    decode_response,
 };
+
+use crate::support::requests::body_of;
 
 /// A version range is a promise: changing this list changes what clients will ask.
 const GOLDEN: &str = "\
@@ -99,7 +101,7 @@ fn every_version_is_answered_with_the_same_list() {
         let answer =
             Response::to(&header(ApiKey::ApiVersions, version), api_versions_response(version, ErrorCode::None));
         let back = decode_response(frame(&answer.encode()), ApiKey::ApiVersions, version).expect("our own answer");
-        let ResponseBody::ApiVersions(body) = back.body else { panic!("another answer: {back:?}") };
+        let body = body_of!(ApiVersions, back.body);
         let list: Vec<_> = body.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
         let supported: Vec<_> = SUPPORTED.iter().map(|&(key, min, max)| (key.code(), min, max)).collect();
         assert_eq!(list, supported);

@@ -9,6 +9,8 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::*;
 use tidelog_protocol::limits;
 
+use crate::support::requests::body_of;
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(4, 48)))]
 
@@ -117,7 +119,7 @@ fn records_are_slices_both_ways() {
 
         let whole = frame(&chunks);
         let back = decode_response(whole.clone(), ApiKey::Fetch, version).expect("our own answer");
-        let ResponseBody::Fetch(back) = back.body else { panic!("another answer") };
+        let back = body_of!(Fetch, back.body);
         let records = back.responses[0].partitions[1].records.as_ref().expect("not null");
         let [slice] = records.0.as_slice() else { panic!("not one slice: {records:?}") };
         assert!(whole.as_ptr_range().contains(&slice.as_ptr()), "a slice of the frame");
@@ -181,7 +183,7 @@ fn a_string_too_long_for_an_old_version_is_cut_between_characters() {
     let value = |version| {
         let answer = Response::to(&header(ApiKey::DescribeConfigs, version), body.clone());
         let back = decode_response(frame(&answer.encode()), ApiKey::DescribeConfigs, version).expect("our own answer");
-        let ResponseBody::DescribeConfigs(back) = back.body else { panic!("another answer") };
+        let back = body_of!(DescribeConfigs, back.body);
         back.results[0].configs[0].value.clone().expect("not null")
     };
     assert_eq!(value(4), long);
@@ -196,7 +198,7 @@ fn null_is_written_as_empty_before_the_versions_that_have_it() {
         let answer =
             Response::to(&header(ApiKey::Metadata, version), MetadataResponse { topics, ..Default::default() });
         let back = decode_response(frame(&answer.encode()), ApiKey::Metadata, version).expect("our own answer");
-        let ResponseBody::Metadata(back) = back.body else { panic!("another answer") };
+        let back = body_of!(Metadata, back.body);
         assert_eq!(back.topics[0].name.is_none(), version >= 12, "version {version}");
     }
     for version in ApiKey::DeleteTopics.served() {
@@ -204,7 +206,7 @@ fn null_is_written_as_empty_before_the_versions_that_have_it() {
         let body = DeleteTopicsResponse { responses, ..Default::default() };
         let answer = Response::to(&header(ApiKey::DeleteTopics, version), body);
         let back = decode_response(frame(&answer.encode()), ApiKey::DeleteTopics, version).expect("our own answer");
-        let ResponseBody::DeleteTopics(back) = back.body else { panic!("another answer") };
+        let back = body_of!(DeleteTopics, back.body);
         assert_eq!(back.responses[0].name.is_none(), version >= 6, "version {version}");
     }
 }

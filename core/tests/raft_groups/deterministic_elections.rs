@@ -13,7 +13,9 @@ const OTHER: &str = "TIDELOG_TEST_OTHER_PROCESS";
 
 /// The leaders of the controller, and from when each led, as each is ended in turn.
 fn elections(count: usize) -> Vec<(Instant, NodeId, Term)> {
-    let mut cluster = TestCluster::new(3);
+    let mut cluster = TestCluster::empty(3);
+    (1..=3).for_each(|node| cluster.start_empty(NodeId(node)));
+    cluster.settle();
     let mut held = Vec::new();
     while held.len() < count {
         cluster.pass(Duration::from_millis(20));

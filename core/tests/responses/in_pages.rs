@@ -4,6 +4,7 @@ use tidelog_broker::controller::describe::StartupSetting;
 
 use super::*;
 use crate::support::pages::{request, summary};
+use crate::support::requests::body_of;
 
 fn with_three_topics() -> Client {
     let mut client = Client::of_one();
@@ -71,7 +72,7 @@ fn replica_of_a_stopped_broker_is_offline() {
     let stopped = client.other();
     client.cluster.nodes.remove(&stopped);
     client.cluster.pass(Duration::from_secs(40));
-    let mut topic = told!(DescribeTopicPartitions, client.ask(0, request(&["t"], 1, None))).topics.remove(0);
+    let mut topic = body_of!(DescribeTopicPartitions, client.ask(0, request(&["t"], 1, None))).topics.remove(0);
     let partition = topic.partitions.remove(0);
     assert_eq!(Some(topic.topic_id), client.id_of("t"));
     assert_eq!((partition.replica_nodes.len(), partition.isr_nodes.len()), (3, 2));

@@ -1,14 +1,13 @@
 //! Fetch sessions (KIP-227): what an incremental response lists, and when a session ends.
 
-use tidelog_broker::broker::MetricsScan;
 use tidelog_broker::effect::{Effect, Input};
 use tidelog_protocol::id::{ConnId, TopicId};
 use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, Records};
 
-use super::{Client, T0, T1, error, ms};
-use crate::support::requests::batch;
+use super::{Client, T0, T1, ms};
+use crate::support::requests::{batch, body_of, error_of};
 use crate::support::test_cluster::Seen;
 
 const BY_NAME: i16 = 12;
@@ -30,7 +29,7 @@ struct Consumer {
 fn listed(response: &FetchResponse) -> Vec<Listed> {
     let result = |data: &PartitionData| {
         let batches = views(data.records.as_ref().map(Records::to_bytes).unwrap_or_default(), Check::Crc);
-        (data.partition_index, error(data.error_code), data.high_watermark, batches.count())
+        (data.partition_index, error_of(data.error_code), data.high_watermark, batches.count())
     };
     let mut listed: Vec<Listed> = response.responses.iter().flat_map(|it| &it.partitions).map(result).collect();
     listed.sort_by_key(|(index, ..)| *index);
@@ -68,8 +67,8 @@ impl Consumer {
     }
 
     fn receive(&mut self) -> Vec<Listed> {
-        let response = told!(Fetch, self.client.answer());
-        assert_eq!(error(response.error_code), FINE);
+        let response = body_of!(Fetch, self.client.answer());
+        assert_eq!(error_of(response.error_code), FINE);
         assert!(self.epoch == 0 || response.session_id == self.id);
         self.id = response.session_id;
         self.epoch += 1;
@@ -86,9 +85,9 @@ impl Consumer {
     }
 
     fn rejection(&mut self, version: i16, request: FetchRequest) -> ErrorCode {
-        let response = told!(Fetch, self.client.ask(version, request));
+        let response = body_of!(Fetch, self.client.ask(version, request));
         assert_eq!((response.session_id, response.responses.len()), (0, 0));
-        error(response.error_code)
+        error_of(response.error_code)
     }
 
     fn write(&mut self, partition: i32) {
@@ -100,16 +99,12 @@ impl Consumer {
         let request = FetchRequest { session_id: 0, session_epoch: 0, ..self.request(&[(0, 0)]) };
         let Client { cluster, node } = &mut self.client;
         let conn = cluster.open(*node, conn);
-        told!(Fetch, cluster.ask(*node, conn, self.version, request)).session_id != 0
+        body_of!(Fetch, cluster.ask(*node, conn, self.version, request)).session_id != 0
     }
 
     /// The numbers of sessions, of their partitions and of evictions.
     fn metrics(&self) -> (u64, u64, u64) {
-        let mut scan = MetricsScan::default();
-        while !scan.is_complete() {
-            self.client.cluster.nodes[&self.client.node].broker.scan_metrics(&mut scan);
-        }
-        let metrics = scan.finish().fetch_sessions;
+        let metrics = self.client.cluster.metrics(self.client.node).fetch_sessions;
         (metrics.sessions, metrics.partitions, metrics.evictions)
     }
 }
@@ -241,8 +236,8 @@ fn request_that_does_not_continue_the_session_is_rejected_and_changes_nothing() 
         assert_eq!(rejection, ErrorCode::FetchSessionIdNotFound);
     }
     assert_eq!(consumer.rejection(BY_NAME, request.clone()), ErrorCode::FetchSessionTopicIdError);
-    let elsewhere = told!(Fetch, consumer.client.aside(BY_ID, request));
-    assert_eq!(error(elsewhere.error_code), ErrorCode::FetchSessionIdNotFound);
+    let elsewhere = body_of!(Fetch, consumer.client.aside(BY_ID, request));
+    assert_eq!(error_of(elsewhere.error_code), ErrorCode::FetchSessionIdNotFound);
     assert_eq!(consumer.fetch(&[]), []);
 }
 
@@ -289,7 +284,7 @@ fn names_and_repetitions_that_no_consumer_sends_are_not_cached() {
     assert_eq!(consumer.rejection(BY_NAME, request.clone()), ErrorCode::FetchSessionIdNotFound);
     let long_rack = FetchRequest { rack_id: "r".repeat(256), ..consumer.request(&[(0, 0)]) };
     for request in [request, long_rack, consumer.request(&[(0, 0), (0, 0)])] {
-        let response = told!(Fetch, consumer.client.aside(BY_NAME, FetchRequest { session_epoch: 0, ..request }));
+        let response = body_of!(Fetch, consumer.client.aside(BY_NAME, FetchRequest { session_epoch: 0, ..request }));
         assert_eq!((response.error_code, response.session_id, response.responses.len()), (0, 0, 1));
     }
     assert_eq!(consumer.metrics(), (0, 0, 1));

@@ -5,22 +5,11 @@ use tidelog_broker::broker::Settings;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_protocol::id::{ConnId, NodeId, TopicId};
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
-use crate::support::test_cluster::TestCluster;
-
-/// The answer, which is of this kind.
-macro_rules! told {
-    ($kind:ident, $body:expr) => {
-        match $body {
-            tidelog_protocol::kafka::ResponseBody::$kind(response) => response,
-            other => panic!("another answer: {other:?}"),
-        }
-    };
-}
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, TestCluster};
 
 mod in_pages;
 mod in_sessions;
@@ -30,7 +19,6 @@ mod to_operators;
 mod to_producers;
 mod to_unsupported_features;
 
-const ONE: NodeId = NodeId(1);
 /// The connection under test, and one for what happens meanwhile.
 const CONN: ConnId = ConnId(1);
 const ASIDE: ConnId = ConnId(2);
@@ -39,10 +27,6 @@ const ASIDE: ConnId = ConnId(2);
 type Place = (&'static str, i32);
 const T0: Place = ("t", 0);
 const T1: Place = ("t", 1);
-
-fn error(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).expect("a known code")
-}
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -83,9 +67,7 @@ impl Client {
     fn new(brokers: u8, partitions: i32, set: fn(&mut Settings)) -> Self {
         let mut cluster = TestCluster::empty(brokers.into());
         set(&mut cluster.settings);
-        (1..=brokers).for_each(|node| cluster.start(NodeId(node.into()), MemoryDisk::default(), 1));
-        cluster.settle();
-        cluster.ready();
+        cluster.start_all();
         let mut client = Self { cluster, node: ONE };
         (1..=brokers).for_each(|node| client.connect(NodeId(node.into())));
         client.create(("t", partitions, brokers.into()), &[]);
@@ -116,18 +98,12 @@ impl Client {
         self.cluster.send(self.node, CONN, version, &request.into());
     }
 
-    /// The next answer on a connection, if it is there.
-    fn take(&mut self, conn: ConnId) -> Option<ResponseBody> {
-        let at = self.cluster.answers.iter().position(|(_, to, _)| *to == conn)?;
-        Some(self.cluster.answers.remove(at).2.body)
-    }
-
     fn answer(&mut self) -> ResponseBody {
-        self.take(CONN).expect("it is answered by now")
+        self.cluster.take_response(CONN).expect("it is answered by now")
     }
 
     fn waits(&mut self) {
-        let answer = self.take(CONN);
+        let answer = self.cluster.take_response(CONN);
         assert!(answer.is_none(), "too early: {answer:?}");
     }
 
@@ -148,7 +124,7 @@ impl Client {
     /// The same on the other connection.
     fn aside(&mut self, version: i16, request: impl Into<RequestBody>) -> ResponseBody {
         self.cluster.send(self.node, ASIDE, version, &request.into());
-        self.take(ASIDE).expect("it is answered at once")
+        self.cluster.take_response(ASIDE).expect("it is answered at once")
     }
 
     fn create(&mut self, topic: (&str, i32, i16), configs: &[(&str, &str)]) {
@@ -158,21 +134,21 @@ impl Client {
     /// Has the topic of committed offsets made, as the first consumer of a group does.
     fn create_offsets_topic(&mut self) {
         let request = FindCoordinatorRequest { key: "group".into(), ..FindCoordinatorRequest::default() };
-        assert_eq!(told!(FindCoordinator, self.aside(3, request)).error_code, 0);
+        assert_eq!(body_of!(FindCoordinator, self.aside(3, request)).error_code, 0);
     }
 
     fn delete_t(&mut self) {
         let request = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, topics: Vec::new() };
-        assert_eq!(told!(DeleteTopics, self.aside(5, request)).responses[0].error_code, 0);
+        assert_eq!(body_of!(DeleteTopics, self.aside(5, request)).responses[0].error_code, 0);
     }
 
     fn write(&mut self, place: Place, records: Bytes) {
-        let response = told!(Produce, self.aside(11, writing(1, &[(place, records)])));
+        let response = body_of!(Produce, self.aside(11, writing(1, &[(place, records)])));
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
 
     fn trim(&mut self, place: Place, offset: i64) {
-        let response = told!(DeleteRecords, self.aside(2, trimming(&[(place, offset)])));
+        let response = body_of!(DeleteRecords, self.aside(2, trimming(&[(place, offset)])));
         assert_eq!(response.topics[0].partitions[0].low_watermark, offset);
     }
 
@@ -196,7 +172,7 @@ impl Client {
     /// As Metadata says.
     fn leader(&mut self, (topic, partition): Place) -> LeaderIdAndEpoch {
         let topics = Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..MetadataRequestTopic::default() }]);
-        let response = told!(Metadata, self.aside(12, MetadataRequest { topics, ..MetadataRequest::default() }));
+        let response = body_of!(Metadata, self.aside(12, MetadataRequest { topics, ..MetadataRequest::default() }));
         let partition = &response.topics[0].partitions[partition as usize];
         LeaderIdAndEpoch { leader_id: partition.leader_id, leader_epoch: partition.leader_epoch }
     }

@@ -8,9 +8,9 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, Records, ResponseBody};
 use tidelog_protocol::limits::CONNECTION_REQUESTS_MAX;
 
-use super::{CONN, Client, Place, T0, T1, error, ms};
+use super::{CONN, Client, Place, T0, T1, ms};
 use crate::support::disk::SECTOR;
-use crate::support::requests::batch;
+use crate::support::requests::{batch, body_of, error_of};
 
 /// The last version that names topics, and the first that has their ids.
 const BY_NAME: i16 = 12;
@@ -36,14 +36,14 @@ impl Client {
 }
 
 fn partitions(answer: ResponseBody) -> Vec<PartitionData> {
-    told!(Fetch, answer).responses.into_iter().flat_map(|topic| topic.partitions).collect()
+    body_of!(Fetch, answer).responses.into_iter().flat_map(|topic| topic.partitions).collect()
 }
 
 /// The error of each partition, and how many batches it has.
 fn given(answer: ResponseBody) -> Vec<(ErrorCode, usize)> {
     let batches =
         |data: &PartitionData| views(data.records.as_ref().map(Records::to_bytes).unwrap_or_default(), Check::Crc);
-    partitions(answer).iter().map(|data| (error(data.error_code), batches(data).count())).collect()
+    partitions(answer).iter().map(|data| (error_of(data.error_code), batches(data).count())).collect()
 }
 
 /// This broker caches no sessions (KIP-227).
@@ -55,8 +55,8 @@ fn a_fetch_of_a_session_or_of_nothing_does_not_wait() {
         assert_eq!(given(client.ask(BY_NAME, request)), [(FINE, 0)], "a full fetch needs no session");
     }
     let request = FetchRequest { session_id: 7, session_epoch: 1, ..client.reading(&[(T0, 0)]) };
-    assert_eq!(error(told!(Fetch, client.ask(BY_NAME, request)).error_code), ErrorCode::FetchSessionIdNotFound);
-    assert_eq!(told!(Fetch, client.ask(BY_NAME, client.reading(&[]))), FetchResponse::default());
+    assert_eq!(error_of(body_of!(Fetch, client.ask(BY_NAME, request)).error_code), ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(body_of!(Fetch, client.ask(BY_NAME, client.reading(&[]))), FetchResponse::default());
 }
 
 #[test]
@@ -67,9 +67,9 @@ fn what_is_not_there_is_unknown_in_the_terms_it_was_asked_in() {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     for (version, no_topic) in [(BY_NAME, unknown), (BY_ID, ErrorCode::UnknownTopicId)] {
         let request = client.reading(&[(T0, 1), (("t", 2), 0), (("u", 0), 0)]);
-        let response = told!(Fetch, client.ask(version, request));
+        let response = body_of!(Fetch, client.ask(version, request));
         let ends = |it: &PartitionData| {
-            (error(it.error_code), [it.log_start_offset, it.last_stable_offset, it.high_watermark])
+            (error_of(it.error_code), [it.log_start_offset, it.last_stable_offset, it.high_watermark])
         };
         let topics: Vec<Vec<_>> =
             response.responses.iter().map(|it| it.partitions.iter().map(ends).collect()).collect();
@@ -339,7 +339,7 @@ fn a_read_of_the_disk_is_waited_for_beyond_the_time_of_the_fetch() {
 #[test]
 fn records_that_cannot_be_read_are_a_storage_error() {
     let mut client = Client::with_old_records();
-    let disk = &mut client.cluster.nodes.get_mut(&client.node).expect("it lives").disk;
+    let disk = client.cluster.disk(client.node);
     let segments = disk.listing().into_iter().filter(|(file, _)| file.kind() == FileKind::Segment);
     disk.unreadable.extend(segments.map(|(file, _)| (file, 2 * SECTOR as u64)));
     assert_eq!(given(client.ask(BY_NAME, client.reading(&[(T0, 0)]))), [(ErrorCode::KafkaStorageError, 0)]);
@@ -364,8 +364,8 @@ fn a_follower_tells_a_consumer_who_leads_and_once_where_that_is() {
     client.trim(T0, 1);
     client.cluster.pass(ms(100));
     client.node = client.other();
-    let response = told!(Fetch, client.ask(16, client.reading(&[(T0, 0), (T0, 1)])));
-    let told = response.responses[0].partitions.iter().map(|data| (error(data.error_code), &data.current_leader));
+    let response = body_of!(Fetch, client.ask(16, client.reading(&[(T0, 0), (T0, 1)])));
+    let told = response.responses[0].partitions.iter().map(|data| (error_of(data.error_code), &data.current_leader));
     assert_eq!(told.collect::<Vec<_>>(), [(ErrorCode::NotLeaderOrFollower, &leader); 2]);
     let (node_id, host) = (leader.leader_id, format!("host{}", leader.leader_id));
     assert_eq!(response.node_endpoints, [NodeEndpoint { node_id, host, port: 9092, rack: None }]);

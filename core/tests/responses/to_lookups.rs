@@ -1,13 +1,10 @@
 //! ListOffsets and OffsetForLeaderEpoch: where a consumer is to begin, said only by a leader that still leads.
 
-use bytes::Bytes;
-use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
-use tidelog_protocol::time::Timestamp;
 
-use super::{Client, Place, T0, T1, error, ms};
-use crate::support::requests::batch;
+use super::{Client, Place, T0, T1, ms};
+use crate::support::requests::{batch, batch_with_times, body_of, error_of};
 
 const VERSION: i16 = 9;
 const LATEST: i64 = -1;
@@ -31,23 +28,17 @@ fn listing(questions: &[(Place, i64)]) -> ListOffsetsRequest {
 
 /// Offset and timestamp for each partition.
 fn found(answer: ResponseBody) -> Vec<Result<(i64, i64), ErrorCode>> {
-    let partitions = told!(ListOffsets, answer).topics.into_iter().flat_map(|topic| topic.partitions);
+    let partitions = body_of!(ListOffsets, answer).topics.into_iter().flat_map(|topic| topic.partitions);
     partitions
-        .map(|it| if it.error_code == 0 { Ok((it.offset, it.timestamp)) } else { Err(error(it.error_code)) })
+        .map(|it| if it.error_code == 0 { Ok((it.offset, it.timestamp)) } else { Err(error_of(it.error_code)) })
         .collect()
-}
-
-fn of_times(times: &[i64]) -> Bytes {
-    let mut builder = Builder::new();
-    times.iter().for_each(|time| builder.push(Timestamp(*time), None, Some(b"x"), &[]));
-    builder.build()
 }
 
 #[test]
 fn every_kind_of_timestamp_finds_its_offset_and_its_epoch() {
     let mut client = Client::of_one();
-    client.write(T0, of_times(&[0, 30, 20]));
-    client.write(T0, of_times(&[30, 10]));
+    client.write(T0, batch_with_times(&[0, 30, 20]));
+    client.write(T0, batch_with_times(&[30, 10]));
     let epoch = client.leader(T0).leader_epoch;
     for (place, timestamp, expected) in [
         (T0, 0, (0, 0, epoch)),
@@ -60,7 +51,7 @@ fn every_kind_of_timestamp_finds_its_offset_and_its_epoch() {
         (T0, LATEST_TIERED, (-1, -1, -1)),
         (T1, MAX_TIMESTAMP, (-1, -1, -1)),
     ] {
-        let response = told!(ListOffsets, client.ask(VERSION, listing(&[(place, timestamp)])));
+        let response = body_of!(ListOffsets, client.ask(VERSION, listing(&[(place, timestamp)])));
         let it = &response.topics[0].partitions[0];
         assert_eq!((it.error_code, (it.offset, it.timestamp, it.leader_epoch)), (0, expected), "{timestamp}");
     }
@@ -84,9 +75,9 @@ fn the_time_of_a_deleted_record_misleads_no_search() {
     ] {
         let place = (name, 0);
         client.create((name, 1, 1), &[]);
-        client.write(place, of_times(&first));
-        client.write(place, of_times(&[second]));
-        client.write(place, of_times(&[third]));
+        client.write(place, batch_with_times(&first));
+        client.write(place, batch_with_times(&[second]));
+        client.write(place, batch_with_times(&[third]));
         client.trim(place, 1);
         let results = [since, MAX_TIMESTAMP, EARLIEST].map(|at| found(client.ask(VERSION, listing(&[(place, at)])))[0]);
         assert_eq!(results, [Ok(at_or_after), Ok(largest), Ok((1, -1))], "{name}");
@@ -144,14 +135,16 @@ fn partitions_are_answered_under_their_topics_and_only_in_the_current_epoch() {
     };
     let topics =
         vec![topic("t", &[(now, 0), (now, first), (-1, now), (now, now + 1), (first, first)]), topic("u", &[(-1, 1)])];
-    let response = told!(OffsetForLeaderEpoch, client.ask(4, OffsetForLeaderEpochRequest { replica_id: -1, topics }));
-    let end = |it: &OffsetForLeaderPartitionResult| (error(it.error_code), it.leader_epoch, it.end_offset);
+    let response =
+        body_of!(OffsetForLeaderEpoch, client.ask(4, OffsetForLeaderEpochRequest { replica_id: -1, topics }));
+    let end = |it: &OffsetForLeaderPartitionResult| (error_of(it.error_code), it.leader_epoch, it.end_offset);
     let ends: Vec<Vec<_>> = response.topics.iter().map(|topic| topic.partitions.iter().map(end).collect()).collect();
     let (fine, fenced) = (ErrorCode::None, ErrorCode::FencedLeaderEpoch);
     let of_t = vec![(fine, 0, 3), (fine, first, 2), (fine, now, 3), (fine, -1, -1), (fenced, -1, -1)];
     assert_eq!(ends, [of_t, vec![(ErrorCode::UnknownTopicOrPartition, -1, -1)]]);
 
-    let response = told!(ListOffsets, client.ask(VERSION, listing(&[(T0, LATEST), (T1, LATEST), (("u", 0), LATEST)])));
+    let response =
+        body_of!(ListOffsets, client.ask(VERSION, listing(&[(T0, LATEST), (T1, LATEST), (("u", 0), LATEST)])));
     let topics: Vec<_> = response.topics.iter().map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
     assert_eq!(topics, [("t", 2), ("u", 1)]);
 }
@@ -162,7 +155,7 @@ fn epoch_zero_covers_the_whole_log_and_fences_nothing() {
         let partitions = vec![OffsetForLeaderPartition { partition: 0, current_leader_epoch: 0, leader_epoch: 0 }];
         let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions }];
         let response =
-            told!(OffsetForLeaderEpoch, client.ask(4, OffsetForLeaderEpochRequest { replica_id: -1, topics }));
+            body_of!(OffsetForLeaderEpoch, client.ask(4, OffsetForLeaderEpochRequest { replica_id: -1, topics }));
         let result = &response.topics[0].partitions[0];
         assert_eq!((result.error_code, result.leader_epoch, result.end_offset), (0, 0, end));
 

@@ -10,18 +10,18 @@ use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::limits::{BATCHES_BEHIND_MAX, RECORD_ERRORS_MAX};
 use tidelog_protocol::time::Timestamp;
 
-use super::{CONN, Client, Place, T0, T1, error, ms, writing};
-use crate::support::requests::batch;
+use super::{CONN, Client, Place, T0, T1, ms, writing};
+use crate::support::requests::{batch, body_of, error_of};
 
 const VERSION: i16 = 11;
 const ALL: i16 = -1;
 
 fn partitions(answer: ResponseBody) -> Vec<PartitionProduceResponse> {
-    told!(Produce, answer).responses.into_iter().flat_map(|topic| topic.partition_responses).collect()
+    body_of!(Produce, answer).responses.into_iter().flat_map(|topic| topic.partition_responses).collect()
 }
 
 fn errors(answer: ResponseBody) -> Vec<ErrorCode> {
-    partitions(answer).iter().map(|partition| error(partition.error_code)).collect()
+    partitions(answer).iter().map(|partition| error_of(partition.error_code)).collect()
 }
 
 fn one() -> Bytes {
@@ -43,13 +43,14 @@ fn a_batch_that_its_topic_cannot_take_is_refused_and_the_others_are_written() {
         (1, T0, transactional, ErrorCode::TransactionalIdAuthorizationFailed),
     ] {
         let told = partitions(client.ask(VERSION, writing(acks, &[(place, records), (("small", 0), one())])));
-        assert_eq!((error(told[0].error_code), error(told[1].error_code)), (refusal, ErrorCode::None));
+        assert_eq!((error_of(told[0].error_code), error_of(told[1].error_code)), (refusal, ErrorCode::None));
         assert_eq!([told[0].base_offset, told[0].log_append_time_ms, told[0].log_start_offset], [-1; 3]);
     }
     let capped = errors(client.ask(VERSION, writing(ALL, &[(("safe", 0), one())])));
     assert_eq!(capped, [ErrorCode::None], "min.insync.replicas is capped at the number of replicas");
     assert_eq!(errors(client.ask(VERSION, writing(2, &[(T0, one())]))), [ErrorCode::InvalidRequiredAcks]);
-    let response = told!(Produce, client.ask(VERSION, writing(1, &[(T0, one()), (T1, one()), (("safe", 0), one())])));
+    let response =
+        body_of!(Produce, client.ask(VERSION, writing(1, &[(T0, one()), (T1, one()), (("safe", 0), one())])));
     let topics: Vec<_> = response.responses.iter().map(|it| (it.name.as_str(), it.partition_responses.len())).collect();
     assert_eq!(topics, [("t", 2), ("safe", 1)]);
 }
@@ -82,7 +83,7 @@ fn each_record_without_a_key_is_named_to_the_producer_of_a_compacted_topic() {
     let told =
         partitions(client.ask(VERSION, writing(1, &[(("keyed", 0), batch(None, &["a"; RECORD_ERRORS_MAX + 1], 1))])))
             .remove(0);
-    assert_eq!((error(told.error_code), told.base_offset), (ErrorCode::InvalidRecord, -1));
+    assert_eq!((error_of(told.error_code), told.base_offset), (ErrorCode::InvalidRecord, -1));
     assert!(told.record_errors.iter().map(|it| it.batch_index as usize).eq(0..RECORD_ERRORS_MAX));
     assert_eq!(told.error_message.unwrap_or_default().matches("RecordError(").count(), 3);
 }
@@ -128,11 +129,11 @@ fn a_producer_id_is_waited_for_no_longer_than_a_request_may_take() {
     for _ in 0..2 {
         client.waits();
         client.cluster.pass(ms(40));
-        assert_eq!(error(told!(InitProducerId, client.answer()).error_code), ErrorCode::RequestTimedOut);
+        assert_eq!(error_of(body_of!(InitProducerId, client.answer()).error_code), ErrorCode::RequestTimedOut);
     }
     client.cluster.cut_off.clear();
     client.cluster.pass(ms(500));
-    let id = told!(InitProducerId, client.ask(4, request));
+    let id = body_of!(InitProducerId, client.ask(4, request));
     assert!(id.error_code == 0 && id.producer_id >= 0 && id.producer_epoch == 0, "{id:?}");
 }
 
@@ -158,7 +159,7 @@ fn a_batch_that_found_no_topic_has_its_place_kept_until_five_more_have_come() {
         (1, BATCHES_BEHIND_MAX, ErrorCode::None),
     ] {
         let mut client = Client::of_one();
-        let id = told!(InitProducerId, client.ask(4, InitProducerIdRequest::default())).producer_id;
+        let id = body_of!(InitProducerId, client.ask(4, InitProducerIdRequest::default())).producer_id;
         let mut sequences = 3..;
         let mut send = |client: &mut Client, value: &str| {
             let records = batch(sequences.next().map(|sequence| (id, 0, sequence)), &[value], 1);

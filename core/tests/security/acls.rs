@@ -9,7 +9,7 @@ use super::*;
 use crate::protocol::draw::{Drawer, draw_request};
 use crate::support::codec::every_version;
 use crate::support::pages;
-use crate::support::requests::{batch, fetch};
+use crate::support::requests::{batch, body_of, fetch};
 use crate::support::test_cluster::Seen;
 
 /// A random request that gets a response, and in which every topic id is `id`.
@@ -99,7 +99,7 @@ fn pages_neither_count_nor_name_topics_that_the_user_may_not_describe() {
     ] {
         assert_eq!(pages::summary(&page(topics, limit, cursor)), expected, "{topics:?} {cursor:?}");
     }
-    let operations = expect!(DescribeTopicPartitions, page(&["a"], 1, None)).topics[0].topic_authorized_operations;
+    let operations = body_of!(DescribeTopicPartitions, page(&["a"], 1, None)).topics[0].topic_authorized_operations;
     assert_eq!(operations, 1 << AclOperation::Read.code() | 1 << AclOperation::Describe.code());
 }
 
@@ -113,7 +113,7 @@ fn waiting_fetch_returns_no_records_after_its_acl_is_deleted() {
     cluster.send(ONE, ADMIN, 11, &crate::support::requests::produce("hidden", batch(None, &["secret"], 1)));
     cluster.pass(Duration::from_millis(100));
     let (.., response) = cluster.answers.iter().find(|(_, conn, _)| *conn == TENANT).unwrap();
-    let partition = &expect!(Fetch, &response.body).responses[0].partitions[0];
+    let partition = &body_of!(Fetch, &response.body).responses[0].partitions[0];
     assert_eq!(partition.error_code, ErrorCode::TopicAuthorizationFailed.code());
     assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
 }
@@ -126,7 +126,7 @@ fn waiting_offset_fetch_keeps_its_named_topics_after_their_acl_is_deleted() {
     let group_id = (0..30).map(|nth| format!("g{nth}")).find(|group| {
         cluster.pass(Duration::from_millis(200));
         let request = FindCoordinatorRequest { key: group.clone(), ..Default::default() };
-        expect!(FindCoordinator, cluster.ask(ONE, ADMIN, 3, request)).node_id == 1
+        body_of!(FindCoordinator, cluster.ask(ONE, ADMIN, 3, request)).node_id == 1
     });
     let topics = Some(vec![OffsetFetchRequestTopic { name: "hidden".into(), partition_indexes: vec![0] }]);
     let request = OffsetFetchRequest { group_id: group_id.unwrap(), topics, ..Default::default() };
@@ -138,7 +138,7 @@ fn waiting_offset_fetch_keeps_its_named_topics_after_their_acl_is_deleted() {
     cluster.spoils = |_| {};
     cluster.pass(Duration::from_secs(1));
     let (.., response) = cluster.answers.iter().find(|(_, conn, _)| *conn == TENANT).unwrap();
-    let response = expect!(OffsetFetch, &response.body);
+    let response = body_of!(OffsetFetch, &response.body);
     assert_eq!((response.error_code, response.topics.len()), (0, 1), "{response:?}");
 }
 

@@ -5,7 +5,7 @@ use tidelog_protocol::level::{FEATURE, FeatureLevel};
 use tidelog_protocol::time::Duration;
 
 use super::*;
-use crate::support::requests::batch;
+use crate::support::requests::{batch, body_of};
 
 fn accepts_clients_after_restart(cluster: &mut TestCluster) -> bool {
     cluster.restart(ONE);
@@ -66,14 +66,14 @@ fn clients_get_the_addresses_of_their_listener() {
                 Endpoint::new("OUTSIDE", "public", node as u16),
             ];
         }
-        cluster.start(NodeId(node), MemoryDisk::default(), 1);
+        cluster.start_empty(NodeId(node));
     }
     connect(&mut cluster);
     assert_eq!(cluster.create(ONE, ADMIN, ("t", 3, 1), &[]), 0);
     identify(&mut cluster, ConnId(3), Identity::new("OUTSIDE", ANONYMOUS, Login::None));
     let all = MetadataRequest { topics: None, ..Default::default() };
     let mut brokers = |conn| {
-        let response = expect!(Metadata, cluster.ask(ONE, conn, 12, all.clone()));
+        let response = body_of!(Metadata, cluster.ask(ONE, conn, 12, all.clone()));
         response.brokers.iter().map(|it| format!("{}:{}", it.host, it.port)).collect::<Vec<_>>()
     };
     assert_eq!(brokers(ADMIN), ["host1:9092", "host2:9092", "host3:9092"]);
@@ -88,7 +88,7 @@ fn broker_zero_forms_a_cluster_and_leads() {
     cluster.directories.insert(nodes[0], tidelog_protocol::id::DirectoryId([9; 16]));
     for node in nodes {
         cluster.lists.insert(node, nodes.to_vec());
-        cluster.start(node, MemoryDisk::default(), 1);
+        cluster.start_empty(node);
     }
     connect(&mut cluster);
     assert_eq!(cluster.create(ONE, ADMIN, ("t", 1, 3), &[]), 0);

@@ -7,17 +7,7 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody};
 use tidelog_protocol::security::{ANONYMOUS, AclOperation, ResourceType};
 
-use crate::support::disk::MemoryDisk;
-use crate::support::test_cluster::TestCluster;
-
-macro_rules! expect {
-    ($api:ident, $body:expr) => {
-        match $body {
-            tidelog_protocol::kafka::ResponseBody::$api(response) => response,
-            other => panic!("unexpected response: {other:?}"),
-        }
-    };
-}
+use crate::support::test_cluster::{ONE, TestCluster};
 
 mod acls;
 mod brokers;
@@ -25,7 +15,6 @@ mod fetch_sessions;
 mod request_limits;
 mod users_and_quotas;
 
-const ONE: NodeId = NodeId(1);
 /// A super user's connection to broker 1.
 const ADMIN: ConnId = ConnId(1);
 /// The connection of `User:tenant` to broker 1.
@@ -37,7 +26,7 @@ fn secured(brokers: u32, configure: impl FnOnce(&mut TestCluster)) -> TestCluste
     cluster.settings.security.authorizer = true;
     cluster.settings.security.super_users.insert(ANONYMOUS.to_owned());
     configure(&mut cluster);
-    (1..=brokers).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
+    (1..=brokers).for_each(|node| cluster.start_empty(NodeId(node)));
     connect(&mut cluster);
     assert_eq!(cluster.create(ONE, ADMIN, ("hidden", 1, brokers as i16), &[]), 0);
     cluster

@@ -5,7 +5,7 @@ use tidelog_protocol::security::Secret;
 use tidelog_protocol::time::Duration;
 
 use super::*;
-use crate::support::requests::{batch, fetch, produce};
+use crate::support::requests::{batch, body_of, fetch, produce};
 
 fn creating_user(iterations: i32, key_bytes: usize) -> AlterUserScramCredentialsRequest {
     let user = ScramCredentialUpsertion {
@@ -63,8 +63,8 @@ fn client_above_its_quota_is_muted_for_the_reported_time() {
         assert_eq!(administer(&mut cluster, default_user_quota(key, 10_000.0)), []);
     }
     let request = produce("hidden", batch(None, &[&"x".repeat(30_000)], 1));
-    let producer = expect!(Produce, cluster.ask(ONE, TENANT, 11, request)).throttle_time_ms;
-    let consumer = expect!(Fetch, cluster.ask(ONE, ADMIN, 12, fetch("hidden", 0, 0))).throttle_time_ms;
+    let producer = body_of!(Produce, cluster.ask(ONE, TENANT, 11, request)).throttle_time_ms;
+    let consumer = body_of!(Fetch, cluster.ask(ONE, ADMIN, 12, fetch("hidden", 0, 0))).throttle_time_ms;
     assert!([producer, consumer].iter().all(|ms| (1_950..2_050).contains(ms)), "{producer} and {consumer}");
     cluster.pass(Duration::from_millis(1_900));
     assert_eq!(cluster.muted.len(), 2);
@@ -95,7 +95,7 @@ fn burst(cluster: &mut TestCluster, conn: u64, seconds: usize, acks: i16) {
 /// Takes the offset and the throttle time, in seconds, of each Produce response.
 fn take_produced(cluster: &mut TestCluster) -> Vec<(i64, i32)> {
     let produced = |body| {
-        let response = expect!(Produce, body);
+        let response = body_of!(Produce, body);
         let partition = &response.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, 0);
         (partition.base_offset, (response.throttle_time_ms + 500) / 1_000)

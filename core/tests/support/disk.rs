@@ -125,6 +125,10 @@ impl MemoryDisk {
         self.files.iter().map(|(id, file)| (*id, file.len() as u64)).collect()
     }
 
+    pub(crate) fn files_of(&self, kind: FileKind) -> Vec<FileId> {
+        self.files.keys().copied().filter(|file| file.kind() == kind).collect()
+    }
+
     /// The space that all files take.
     pub(crate) fn taken(&self) -> usize {
         self.files.values().map(File::allocated).sum()

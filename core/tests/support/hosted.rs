@@ -5,10 +5,8 @@ use tidelog_client::call::{Call, Output};
 use tidelog_client::{
     CallId, Client, Config, Effect, Failure, Input, Operation, Outcome, Record, TransactionConfig, TransactionProtocol,
 };
-use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
 
@@ -38,9 +36,7 @@ pub(crate) fn one_broker(configure: impl FnOnce(&mut TestCluster)) -> TestCluste
     let mut cluster = TestCluster::empty(1);
     (cluster.settings.transactions.log_partitions, cluster.settings.groups.offsets_partitions) = (1, 1);
     configure(&mut cluster);
-    cluster.start(NodeId(1), MemoryDisk::default(), 1);
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     cluster
 }
 

@@ -8,9 +8,7 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::time::Duration;
 
-use super::disk::MemoryDisk;
-use super::peers::{serves, strict};
-use super::requests::batch;
+use super::requests::{batch, body_of, error_of};
 use super::test_cluster::{TestCluster, TestNode};
 
 // The values of UnregisterBroker's `action`.
@@ -20,14 +18,6 @@ pub(crate) const CANCEL: i8 = 2;
 
 /// The error and the message of a rejected change.
 pub(crate) type Refusal = (ErrorCode, String);
-
-/// Returns a cluster of ready founders. `prepare` may turn on the slow checks of every step.
-pub(crate) fn founded(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
-    strict(nodes, |cluster| {
-        cluster.strict = false;
-        prepare(cluster);
-    })
-}
 
 /// Performs a step of a controller recovery on a node that has no network.
 pub(crate) fn recover(
@@ -55,7 +45,7 @@ impl TestCluster {
         self.lists.insert(node, Vec::new());
         match stopped {
             Some(stopped) => self.start(node, stopped.disk, stopped.boots + 1),
-            None => self.start(node, MemoryDisk::default(), 1),
+            None => self.start_empty(node),
         }
         self.settings = shared;
         self.settle();
@@ -91,24 +81,10 @@ impl TestCluster {
 
     /// Returns the controller leader, once there is one.
     pub(crate) fn controller_leader(&mut self) -> NodeId {
-        self.wait_until("the controller has a leader", |cluster| cluster.is_led(RaftGroupId::CONTROLLER));
-        serves(self, RaftGroupId::CONTROLLER)
-    }
-
-    fn is_led(&self, group: RaftGroupId) -> bool {
-        let mut nodes = self.nodes.values().filter(|node| !node.stopped);
-        nodes.any(|node| node.broker.status().groups.iter().any(|it| it.group == group && it.serving))
-    }
-
-    /// Opens a new connection to a node.
-    pub(crate) fn connect_to(&mut self, node: NodeId) -> ConnId {
-        self.open(node, 1_000_000 + self.nodes[&node].next_request)
-    }
-
-    /// Sends a request to a node on a new connection.
-    pub(crate) fn request(&mut self, node: NodeId, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
-        let conn = self.connect_to(node);
-        self.ask(node, conn, version, body)
+        self.wait_until("the controller has a leader", |cluster| {
+            cluster.try_leader_of(RaftGroupId::CONTROLLER).is_some()
+        });
+        self.leader_of(RaftGroupId::CONTROLLER)
     }
 
     fn change_members(&mut self, body: impl Into<RequestBody>) -> Result<(), Refusal> {
@@ -120,7 +96,7 @@ impl TestCluster {
             ResponseBody::RemoveRaftVoter(response) => (response.error_code, response.error_message),
             other => panic!("unexpected response: {other:?}"),
         };
-        match ErrorCode::from_code(code).expect("a known error code") {
+        match error_of(code) {
             ErrorCode::None => Ok(()),
             error => Err((error, message.unwrap_or_default())),
         }
@@ -153,6 +129,17 @@ impl TestCluster {
         })
     }
 
+    /// Asks `at` to admit a node with this directory.
+    pub(crate) fn admit(&mut self, at: NodeId, conn: ConnId, node: NodeId, directory: DirectoryId) -> ErrorCode {
+        let request = AddRaftVoterRequest {
+            timeout_ms: 5_000,
+            voter_id: node.0.cast_signed(),
+            voter_directory_id: TopicId(directory.0),
+            ..AddRaftVoterRequest::default()
+        };
+        error_of(body_of!(AddRaftVoter, self.ask(at, conn, 0, request)).error_code)
+    }
+
     pub(crate) fn demote(&mut self, id: u32) -> Result<(), Refusal> {
         let request = RemoveRaftVoterRequest {
             cluster_id: None,
@@ -170,10 +157,7 @@ impl TestCluster {
 
     pub(crate) fn members_known_to(&mut self, node: NodeId) -> Vec<DescribeClusterMember> {
         let request = DescribeClusterRequest { include_members: true, ..Default::default() };
-        match self.request(node, 2, request) {
-            ResponseBody::DescribeCluster(response) => response.members,
-            other => panic!("unexpected response: {other:?}"),
-        }
+        body_of!(DescribeCluster, self.request(node, 2, request)).members
     }
 
     pub(crate) fn member_ids(&mut self) -> Vec<i32> {
@@ -195,10 +179,7 @@ impl TestCluster {
     }
 
     pub(crate) fn metadata_at(&mut self, node: NodeId) -> MetadataResponse {
-        match self.request(node, 12, MetadataRequest { topics: None, ..MetadataRequest::default() }) {
-            ResponseBody::Metadata(response) => response,
-            other => panic!("unexpected response: {other:?}"),
-        }
+        body_of!(Metadata, self.request(node, 12, MetadataRequest { topics: None, ..MetadataRequest::default() }))
     }
 
     /// Returns the sorted replicas of each partition of a topic.
@@ -222,8 +203,8 @@ impl TestCluster {
     pub(crate) fn topic_leader(&mut self, topic: &str) -> NodeId {
         let controller = self.controller_leader();
         let group = self.nodes[&controller].broker.inspect().topic(topic).expect("the topic exists").1[0];
-        self.wait_until("the partition has a leader", |cluster| cluster.is_led(group));
-        serves(self, group)
+        self.wait_until("the partition has a leader", |cluster| cluster.try_leader_of(group).is_some());
+        self.leader_of(group)
     }
 
     /// Appends one record to partition 0, and returns its offset.

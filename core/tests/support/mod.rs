@@ -6,6 +6,7 @@ pub(crate) mod controller;
 pub(crate) mod disk;
 pub(crate) mod group;
 pub(crate) mod hosted;
+mod inspect;
 pub(crate) mod journal;
 pub(crate) mod members;
 pub(crate) mod pages;

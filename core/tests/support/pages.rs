@@ -5,6 +5,8 @@ use tidelog_protocol::kafka::messages::{
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
+use super::requests::{body_of, error_of};
+
 pub(crate) fn request(topics: &[&str], limit: i32, cursor: Option<(&str, i32)>) -> RequestBody {
     let mut request = DescribeTopicPartitionsRequest { response_partition_limit: limit, ..Default::default() };
     for name in topics {
@@ -20,10 +22,10 @@ pub(crate) fn request(topics: &[&str], limit: i32, cursor: Option<(&str, i32)>) 
 
 /// Returns text such as `a[0, 1] b:INVALID_REQUEST next c-0`.
 pub(crate) fn summary(body: &ResponseBody) -> String {
-    let ResponseBody::DescribeTopicPartitions(response) = body else { panic!("unexpected response: {body:?}") };
+    let response = body_of!(DescribeTopicPartitions, body);
     let topics = response.topics.iter().map(|topic| {
         let name = topic.name.as_deref().expect("a topic has a name");
-        match ErrorCode::from_code(topic.error_code).expect("a known code") {
+        match error_of(topic.error_code) {
             ErrorCode::None => {
                 format!("{name}{:?}", Vec::from_iter(topic.partitions.iter().map(|it| it.partition_index)))
             }

@@ -25,6 +25,13 @@ use tidelog_testkit::size;
 use super::disk::MemoryDisk;
 use super::store::MemoryStore;
 
+pub(crate) const ONE: NodeId = NodeId(1);
+pub(crate) const TWO: NodeId = NodeId(2);
+pub(crate) const THREE: NodeId = NodeId(3);
+
+/// The ids of [`TestCluster::connect_to`] start above those that tests and wires choose.
+const GENERATED_CONNS_ABOVE: u64 = 1 << 40;
+
 pub(crate) struct TestNode {
     pub(crate) broker: Broker,
     pub(crate) disk: MemoryDisk,
@@ -106,18 +113,30 @@ pub(crate) struct TestCluster {
     pub(crate) store: MemoryStore,
     node_count: u32,
     steps: u64,
+    last_conn: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,
 }
 
 impl TestCluster {
-    /// Starts `nodes` brokers with empty disks and waits until they have formed a cluster.
+    /// Starts `nodes` brokers with empty disks, and waits until they are ready.
     pub(crate) fn new(nodes: u32) -> Self {
+        Self::with(nodes, |_| {})
+    }
+
+    /// Like [`Self::new`]. `prepare` sees the cluster before the brokers start.
+    pub(crate) fn with(nodes: u32, prepare: impl FnOnce(&mut Self)) -> Self {
         let mut cluster = Self::empty(nodes);
-        for node in 1..=nodes {
-            cluster.start(NodeId(node), MemoryDisk::default(), 1);
-        }
-        cluster.settle();
+        prepare(&mut cluster);
+        cluster.start_all();
         cluster
+    }
+
+    /// Like [`Self::with`], and checks every step.
+    pub(crate) fn strict(nodes: u32, prepare: impl FnOnce(&mut Self)) -> Self {
+        Self::with(nodes, |cluster| {
+            cluster.strict = true;
+            prepare(cluster);
+        })
     }
 
     /// Configures `nodes` brokers without starting them.
@@ -159,6 +178,7 @@ impl TestCluster {
             store: MemoryStore::default(),
             node_count: nodes,
             steps: 0,
+            last_conn: GENERATED_CONNS_ABOVE,
             asked: BTreeMap::new(),
         }
     }
@@ -201,6 +221,32 @@ impl TestCluster {
         self.inputs.push_back((node, Input::Wake));
     }
 
+    /// Starts a broker with an empty disk.
+    pub(crate) fn start_empty(&mut self, node: NodeId) {
+        self.start(node, MemoryDisk::default(), 1);
+    }
+
+    /// Starts all configured brokers with empty disks, and waits until they are ready.
+    pub(crate) fn start_all(&mut self) {
+        for node in 1..=self.node_count {
+            self.start_empty(NodeId(node));
+        }
+        self.settle();
+        self.ready();
+    }
+
+    /// Returns the disk of a running broker.
+    #[track_caller]
+    pub(crate) fn disk(&mut self, node: NodeId) -> &mut MemoryDisk {
+        &mut self.nodes.get_mut(&node).expect("the broker is running").disk
+    }
+
+    /// Begins a controlled shutdown, without advancing time.
+    pub(crate) fn begin_shutdown(&mut self, node: NodeId) {
+        self.inputs.push_back((node, Input::Stop));
+        self.settle();
+    }
+
     /// Stops the process and keeps its disk.
     pub(crate) fn stop(&mut self, node: NodeId) -> TestNode {
         let test_node = self.nodes.remove(&node).expect("it lives");
@@ -232,8 +278,19 @@ impl TestCluster {
     }
 
     pub(crate) fn restart(&mut self, node: NodeId) {
-        let test_node = self.stop(node);
+        self.restart_after(node, |_| {});
+    }
+
+    /// Restarts a broker after `change` has modified its disk.
+    pub(crate) fn restart_after(&mut self, node: NodeId, change: impl FnOnce(&mut MemoryDisk)) {
+        let mut test_node = self.stop(node);
+        change(&mut test_node.disk);
         self.start_again(node, test_node);
+    }
+
+    /// Restarts a broker without the writes that it has not synced.
+    pub(crate) fn lose_power(&mut self, node: NodeId) {
+        self.restart_after(node, |disk| disk.lose_power(&mut || false));
     }
 
     /// Processes all pending work without advancing time.
@@ -417,6 +474,12 @@ impl TestCluster {
         conn
     }
 
+    /// Opens a connection with an unused id.
+    pub(crate) fn connect_to(&mut self, node: NodeId) -> ConnId {
+        self.last_conn += 1;
+        self.open(node, self.last_conn)
+    }
+
     /// Sends a request as bytes.
     pub(crate) fn send(&mut self, node: NodeId, conn: ConnId, version: i16, body: &RequestBody) -> RequestId {
         let test_node = self.nodes.get_mut(&node).expect("it lives");
@@ -454,6 +517,18 @@ impl TestCluster {
             self.pass(Duration::from_millis(10));
         }
         panic!("no answer in ten seconds");
+    }
+
+    /// Like [`Self::ask`], on a new connection.
+    pub(crate) fn request(&mut self, node: NodeId, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
+        let conn = self.connect_to(node);
+        self.ask(node, conn, version, body)
+    }
+
+    /// Removes and returns the next response on a connection, if it has arrived.
+    pub(crate) fn take_response(&mut self, conn: ConnId) -> Option<ResponseBody> {
+        let at = self.answers.iter().position(|(_, to, _)| *to == conn)?;
+        Some(self.answers.remove(at).2.body)
     }
 
     /// Asserts that after five seconds the broker tracks every file on its disk, and that none is damaged.

@@ -52,7 +52,7 @@ fn full_group_admits_only_the_successor_of_a_static_member() {
     let fixture = &mut start(1, |cluster| cluster.settings.group_protocols.consumer.members.size_max = 2);
     let (mut a, _) = pair(fixture, Consumer::of_instance("a", "i"), Consumer::new("b"));
     assert_eq!(Consumer::new("c").error(fixture, |_| {}), ErrorCode::GroupMaxSizeReached);
-    assert!(fixture.cluster.notes.iter().any(|(_, note)| note.contains("group.consumer.max.size")));
+    assert!(fixture.cluster.has_note("group.consumer.max.size"));
     a.leave(fixture, -2);
     assert_eq!(Consumer::of_instance("c", "i").beat(fixture), "3: t0");
 }

@@ -1,6 +1,7 @@
 //! Groups survive failovers, restarts and stalled disks.
 
 use super::*;
+use crate::support::requests::body_of;
 
 #[test]
 fn failover_causes_no_rebalance_and_keeps_a_pending_revocation() {
@@ -56,7 +57,8 @@ fn stalled_write_delays_only_the_members_that_it_changes() {
     assert_eq!(a.error(fixture, moved), ErrorCode::CoordinatorNotAvailable);
     assert_eq!(b.beat(fixture), "3: t1");
     let conn = Consumer::new("c").send(fixture, |_| {});
-    let response = the!(ConsumerGroupHeartbeat, fixture.heard(conn).expect("a new member is refused at once"));
+    let response =
+        body_of!(ConsumerGroupHeartbeat, fixture.cluster.take_response(conn).expect("a new member is refused at once"));
     assert_eq!(code(response.error_code), ErrorCode::CoordinatorNotAvailable);
     fixture.cluster.release_disk_commands();
     assert_eq!(a.beat_with(fixture, moved), "3: t0");

@@ -5,6 +5,7 @@ use tidelog_broker::broker::MigrationPolicy;
 use tidelog_protocol::kafka::batch::{Check, views};
 
 use super::*;
+use crate::support::requests::body_of;
 
 /// Appends a list of topics with these partitions of `t`.
 fn put_partitions(bytes: &mut Vec<u8>, partitions: &[i32]) {
@@ -55,10 +56,10 @@ impl Classic {
 
     #[track_caller]
     fn join(&mut self, fixture: &mut GroupFixture, owned: &[i32]) -> JoinGroupResponse {
-        let mut response = the!(JoinGroup, fixture.ask(9, self.join_request(owned)));
+        let mut response = body_of!(JoinGroup, fixture.ask(9, self.join_request(owned)));
         self.id.clone_from(&response.member_id);
         if code(response.error_code) == ErrorCode::MemberIdRequired {
-            response = the!(JoinGroup, fixture.ask(9, self.join_request(owned)));
+            response = body_of!(JoinGroup, fixture.ask(9, self.join_request(owned)));
         }
         assert_eq!(code(response.error_code), OK);
         self.generation = response.generation_id;
@@ -69,7 +70,7 @@ impl Classic {
         let own = own.map(|assignment| SyncGroupRequestAssignment { member_id: self.id.clone(), assignment });
         let assignments = own.into_iter().collect();
         let request = SyncGroupRequest { generation_id: self.generation, assignments, ..sync("g", &self.id) };
-        let response = the!(SyncGroup, fixture.ask(4, request));
+        let response = body_of!(SyncGroup, fixture.ask(4, request));
         if response.error_code == 0 { Ok(response.assignment) } else { Err(code(response.error_code)) }
     }
 
@@ -166,8 +167,11 @@ fn heartbeat_waits_for_the_pending_write_of_a_classic_group() {
     let mut modern = Consumer::new("z");
     let conn = modern.send(fixture, |_| {});
     fixture.cluster.release_disk_commands();
-    assert_eq!(fixture.heard(rejoined).as_ref().map(error), Some(OK));
-    assert_eq!(modern.receive(fixture.heard(conn).expect("the upgrade follows at once")).member_epoch, 3);
+    assert_eq!(fixture.cluster.take_response(rejoined).as_ref().map(error), Some(OK));
+    assert_eq!(
+        modern.receive(fixture.cluster.take_response(conn).expect("the upgrade follows at once")).member_epoch,
+        3
+    );
 }
 
 /// KAFKA-17317.
@@ -227,7 +231,8 @@ fn group_that_cannot_be_converted_stays_classic() {
     {
         let fixture = &mut start(1, |_| {});
         let request = JoinGroupRequest { protocol_type: protocol_type.into(), ..Classic::default().join_request(&[]) };
-        let classic = Classic { id: the!(JoinGroup, fixture.ask(3, request)).member_id, instance: None, generation: 1 };
+        let classic =
+            Classic { id: body_of!(JoinGroup, fixture.ask(3, request)).member_id, instance: None, generation: 1 };
         classic.sync(fixture, Some(own)).unwrap();
         assert_eq!(Consumer::new("z").error(fixture, |_| {}), ErrorCode::GroupIdNotFound);
         assert_eq!((classic.beat(fixture), listed(fixture)), (OK, "classic Stable".into()));

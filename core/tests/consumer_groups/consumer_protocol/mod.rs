@@ -13,6 +13,7 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::support::*;
+use crate::support::requests::{body_of, error_of};
 use crate::support::test_cluster::TestCluster;
 
 const OK: ErrorCode = ErrorCode::None;
@@ -20,7 +21,7 @@ const SESSION_MS: u64 = 4_000;
 const REBALANCE_MS: u64 = 2_000;
 
 fn code(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).expect("a known code")
+    error_of(code)
 }
 
 /// A coordinator with short sessions that assigns at once, unless `prepare` changes that.
@@ -82,7 +83,7 @@ impl Consumer {
     }
 
     fn receive(&mut self, response: ResponseBody) -> ConsumerGroupHeartbeatResponse {
-        let response = the!(ConsumerGroupHeartbeat, response);
+        let response = body_of!(ConsumerGroupHeartbeat, response);
         if response.error_code == 0 {
             self.epoch = response.member_epoch;
         }
@@ -161,12 +162,12 @@ fn dynamic_pair(fixture: &mut GroupFixture) -> (Consumer, Consumer) {
 
 fn described(fixture: &mut GroupFixture) -> DescribedConsumerGroup {
     let request = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    the!(ConsumerGroupDescribe, fixture.ask(1, request)).groups.remove(0)
+    body_of!(ConsumerGroupDescribe, fixture.ask(1, request)).groups.remove(0)
 }
 
 /// The type and the state of `g` in ListGroups.
 fn listed(fixture: &mut GroupFixture) -> String {
-    let groups = the!(ListGroups, fixture.ask(5, ListGroupsRequest::default())).groups;
+    let groups = body_of!(ListGroups, fixture.ask(5, ListGroupsRequest::default())).groups;
     groups.iter().filter(|it| it.group_id == "g").map(|it| format!("{} {}", it.group_type, it.group_state)).collect()
 }
 

@@ -3,6 +3,7 @@
 use tidelog_protocol::time::Duration;
 
 use super::*;
+use crate::support::requests::body_of;
 
 fn fetch_as(member: &str, member_epoch: i32) -> OffsetFetchRequest {
     let mut request = fetch_of("g", None);
@@ -48,7 +49,7 @@ fn stale_offset_fetch_fails_only_after_the_pending_heartbeat_has_returned() {
     let heartbeat = a.send(fixture, |_| {});
     let current = fixture.send(9, fetch_as("a", 3));
     let stale = fixture.send(9, fetch_as("a", 2));
-    assert_eq!(fixture.heard(stale), None);
+    assert_eq!(fixture.cluster.take_response(stale), None);
     fixture.cluster.release_disk_commands();
     let order: Vec<ConnId> =
         fixture.cluster.answers.iter().map(|(_, conn, _)| *conn).filter(|it| *it != current).collect();
@@ -62,7 +63,7 @@ fn only_unread_offsets_and_empty_groups_can_be_deleted() {
     fixture.ask(8, commit("g", &[("t", 0, 1), ("u", 0, 2)]));
     let mut a = Consumer::new("a");
     a.beat(fixture);
-    let response = the!(OffsetDelete, fixture.ask(0, delete_offsets("g", &[("t", 0), ("u", 0)])));
+    let response = body_of!(OffsetDelete, fixture.ask(0, delete_offsets("g", &[("t", 0), ("u", 0)])));
     let errors: Vec<_> = response.topics.iter().map(|topic| code(topic.partitions[0].error_code)).collect();
     assert_eq!(errors, [ErrorCode::GroupSubscribedToTopic, OK]);
     assert_eq!(error(&fixture.ask(2, delete(&["g"]))), ErrorCode::NonEmptyGroup);

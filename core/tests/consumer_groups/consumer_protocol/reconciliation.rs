@@ -1,6 +1,7 @@
 //! Members join, revoke, receive partitions, and leave or expire.
 
 use super::*;
+use crate::support::requests::body_of;
 
 #[test]
 fn partition_moves_only_after_its_owner_has_revoked_it() {
@@ -111,7 +112,7 @@ fn member_that_does_not_revoke_is_removed_after_its_rebalance_timeout() {
     assert_eq!(b.beat(fixture), "3:");
     fixture.pass(200);
     assert_eq!(b.beat(fixture), "4: t0 t1");
-    assert!(fixture.cluster.notes.iter().any(|(_, note)| note.contains("max.poll.interval.ms")));
+    assert!(fixture.cluster.has_note("max.poll.interval.ms"));
 }
 
 #[test]
@@ -141,7 +142,7 @@ fn operator_removes_a_static_member_by_its_instance_id() {
     let member = |instance: &str| MemberIdentity { group_instance_id: Some(instance.into()), ..Default::default() };
     let request = LeaveGroupRequest { members: vec![member("i"), member("j")], ..leave("g", "") };
     let errors: Vec<_> =
-        the!(LeaveGroup, fixture.ask(5, request)).members.iter().map(|it| code(it.error_code)).collect();
+        body_of!(LeaveGroup, fixture.ask(5, request)).members.iter().map(|it| code(it.error_code)).collect();
     assert_eq!(errors, [OK, ErrorCode::UnknownMemberId]);
     assert_eq!(b.beat(fixture), "4: t0 t1");
 }
@@ -163,7 +164,7 @@ fn target_is_computed_once_in_each_assignment_interval() {
 #[test]
 fn coordinator_generates_the_member_id_in_version_0() {
     let fixture = &mut start(1, |_| {});
-    let response = the!(ConsumerGroupHeartbeat, fixture.ask(0, Consumer::new("").request()));
+    let response = body_of!(ConsumerGroupHeartbeat, fixture.ask(0, Consumer::new("").request()));
     assert_eq!(response.member_id, Some(described(fixture).members.remove(0).member_id));
     assert_eq!(Consumer::new("").error(fixture, |_| {}), ErrorCode::InvalidRequest);
 }

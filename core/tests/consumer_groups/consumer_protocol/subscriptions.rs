@@ -5,6 +5,7 @@ use tidelog_broker::security::{Identity, Login};
 use tidelog_protocol::security::{ANONYMOUS, AclOperation, ResourceType};
 
 use super::*;
+use crate::support::requests::{body_of, delete_request};
 
 fn pattern(pattern: &str) -> impl FnOnce(&mut ConsumerGroupHeartbeatRequest) {
     move |it| {
@@ -22,8 +23,8 @@ fn settled(fixture: &mut GroupFixture, member: &mut Consumer) -> String {
 }
 
 fn delete_topic(fixture: &mut GroupFixture, name: &str) {
-    let request = DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: 5_000, ..Default::default() };
-    assert_eq!(the!(DeleteTopics, fixture.ask(5, request)).responses[0].error_code, 0);
+    let request = delete_request(name);
+    assert_eq!(body_of!(DeleteTopics, fixture.ask(5, request)).responses[0].error_code, 0);
 }
 
 #[test]
@@ -164,7 +165,7 @@ fn pattern_matches_only_the_topics_that_its_sender_may_describe() {
             permission_type: 3,
         };
         let response = fixture.ask(3, CreateAclsRequest { creations: vec![acl] });
-        assert_eq!(the!(CreateAcls, response).results[0].error_code, 0);
+        assert_eq!(body_of!(CreateAcls, response).results[0].error_code, 0);
     };
     let conn = fixture.cluster.open(fixture.node, 9_000);
     let identity = Identity::new("", "User:tenant", Login::External);

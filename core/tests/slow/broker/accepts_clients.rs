@@ -7,12 +7,8 @@ use tidelog_protocol::kafka::messages::{ApiVersionsRequest, MetadataRequest};
 use tidelog_protocol::kafka::{ApiKey, ErrorCode, ResponseBody, decode_request, decode_response};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::test_cluster::{TestCluster, joined};
-
-const ONE: NodeId = NodeId(1);
-const TWO: NodeId = NodeId(2);
-const THREE: NodeId = NodeId(3);
+use crate::support::requests::body_of;
+use crate::support::test_cluster::{ONE, THREE, TWO, TestCluster, joined};
 
 fn answers(cluster: &TestCluster, node: NodeId) -> bool {
     cluster.nodes[&node].broker.accepts_clients()
@@ -22,9 +18,7 @@ fn answers(cluster: &TestCluster, node: NodeId) -> bool {
 fn told(cluster: &mut TestCluster, node: NodeId) -> Vec<i32> {
     let conn = cluster.open(node, 77);
     assert!(matches!(cluster.ask(node, conn, 3, ApiVersionsRequest::default()), ResponseBody::ApiVersions(_)));
-    let ResponseBody::Metadata(answer) = cluster.ask(node, conn, 9, MetadataRequest::default()) else {
-        panic!("another answer")
-    };
+    let answer = body_of!(Metadata, cluster.ask(node, conn, 9, MetadataRequest::default()));
     answer.brokers.iter().map(|broker| broker.node_id).collect()
 }
 
@@ -32,7 +26,7 @@ fn told(cluster: &mut TestCluster, node: NodeId) -> Vec<i32> {
 #[test]
 fn a_broker_answers_from_when_it_says_so_on() {
     let mut cluster = TestCluster::empty(1);
-    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.start_empty(ONE);
     let mut steps = 0;
     while !answers(&cluster, ONE) {
         if !cluster.step() {
@@ -55,14 +49,14 @@ fn a_broker_answers_from_when_it_says_so_on() {
 #[test]
 fn one_of_three_does_not_answer_before_the_cluster_is_formed() {
     let mut cluster = TestCluster::empty(3);
-    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.start_empty(ONE);
     cluster.settle();
     for _ in 0..100 {
         cluster.pass(Duration::from_millis(50));
         assert!(!answers(&cluster, ONE));
     }
-    cluster.start(TWO, MemoryDisk::default(), 1);
-    cluster.start(THREE, MemoryDisk::default(), 1);
+    cluster.start_empty(TWO);
+    cluster.start_empty(THREE);
     cluster.settle();
     cluster.ready();
     for node in [ONE, TWO, THREE] {
@@ -75,7 +69,6 @@ fn one_of_three_does_not_answer_before_the_cluster_is_formed() {
 #[test]
 fn who_is_left_of_a_cluster_answers_without_a_leader() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     cluster.stop(TWO);
     cluster.stop(THREE);
     cluster.pass(Duration::from_secs(5));
@@ -91,10 +84,9 @@ fn who_is_left_of_a_cluster_answers_without_a_leader() {
 #[test]
 fn who_observes_does_not_answer() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     cluster.stop(THREE);
     cluster.directories.insert(THREE, DirectoryId([103; 16]));
-    cluster.start(THREE, MemoryDisk::default(), 1);
+    cluster.start_empty(THREE);
     cluster.settle();
     for _ in 0..100 {
         cluster.pass(Duration::from_millis(50));
@@ -108,7 +100,6 @@ fn who_observes_does_not_answer() {
 #[test]
 fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     // Key 18, version 99, correlation id 5, no client id, no tagged fields.
     let request = decode_request(vec![0, 18, 0, 99, 0, 0, 0, 5, 0xff, 0xff, 0].into()).expect("its header can be read");
@@ -116,10 +107,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     node.broker.step(cluster.now, Input::Request { conn, id: RequestId(1), request }, &mut out);
     let Some(Effect::Respond { response, .. }) = out.effects.into_iter().next() else { panic!("no answer") };
     let frame = joined(response.encode()).split_off(4).freeze();
-    let ResponseBody::ApiVersions(answer) = decode_response(frame, ApiKey::ApiVersions, 0).expect("version 0").body
-    else {
-        panic!("another answer")
-    };
+    let answer = body_of!(ApiVersions, decode_response(frame, ApiKey::ApiVersions, 0).expect("version 0").body);
     assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
     assert!(answer.api_keys.iter().any(|api| api.api_key == 18));
 }

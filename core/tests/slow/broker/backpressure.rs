@@ -3,16 +3,14 @@
 
 use tidelog_broker::broker::Settings;
 use tidelog_broker::disk::DiskCommand;
-use tidelog_protocol::id::{ConnId, FileKind, NodeId};
+use tidelog_protocol::id::{ConnId, FileKind};
 use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{Records, RequestBody, ResponseBody};
+use tidelog_protocol::kafka::{Records, RequestBody};
 use tidelog_protocol::time::{Duration, Timestamp};
 
-use crate::support::disk::MemoryDisk;
-use crate::support::test_cluster::TestCluster;
-
-const ONE: NodeId = NodeId(1);
+use crate::support::requests::body_of;
+use crate::support::test_cluster::{ONE, TestCluster};
 
 fn new_cluster() -> (TestCluster, ConnId) {
     with(Settings::simulation())
@@ -22,9 +20,7 @@ fn with(settings: Settings) -> (TestCluster, ConnId) {
     let mut cluster = TestCluster::empty(1);
     cluster.settings = settings;
     cluster.strict = true;
-    cluster.start(ONE, MemoryDisk::default(), 1);
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     cluster.answers.clear();
@@ -65,10 +61,7 @@ fn all_produced(cluster: &TestCluster, sent: usize) {
     let errors: Vec<i16> = cluster
         .answers
         .iter()
-        .map(|(.., response)| match &response.body {
-            ResponseBody::Produce(response) => response.responses[0].partition_responses[0].error_code,
-            other => panic!("another answer: {other:?}"),
-        })
+        .map(|(.., response)| body_of!(Produce, &response.body).responses[0].partition_responses[0].error_code)
         .collect();
     assert_eq!(errors, vec![0; sent]);
 }

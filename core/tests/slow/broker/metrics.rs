@@ -4,25 +4,20 @@ use tidelog_broker::broker::{Metrics, MetricsScan};
 use tidelog_broker::disk::{DiskCommand, DiskSpace};
 use tidelog_broker::effect::Input;
 use tidelog_protocol::id::{ConnId, NodeId};
-use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::time::{Duration, Timestamp};
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 /// Every broker has an open connection with this id.
 const CONN: ConnId = ConnId(1);
 
 fn start(nodes: u32) -> TestCluster {
     let mut cluster = TestCluster::empty(nodes);
     cluster.settings.groups.offsets_partitions = 1;
-    (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     (1..=nodes).for_each(|node| _ = cluster.open(NodeId(node), CONN.0));
     cluster
 }
@@ -30,11 +25,6 @@ fn start(nodes: u32) -> TestCluster {
 fn create(cluster: &mut TestCluster, topic: (&str, i32, i16), configs: &[(&str, &str)]) {
     assert_eq!(cluster.create(ONE, CONN, topic, configs), 0);
     cluster.pass(Duration::from_secs(1));
-}
-
-fn delete(cluster: &mut TestCluster, topic: &str) {
-    let request = DeleteTopicsRequest { topic_names: vec![topic.into()], timeout_ms: 5_000, ..Default::default() };
-    cluster.ask(ONE, CONN, 5, request);
 }
 
 /// Returns a broker's metrics, and the number of calls that the scan took.
@@ -47,12 +37,8 @@ fn scan(cluster: &TestCluster, node: NodeId) -> (Metrics, usize) {
     (scan.finish(), calls)
 }
 
-fn metrics(cluster: &TestCluster, node: NodeId) -> Metrics {
-    scan(cluster, node).0
-}
-
 fn of_each_broker<T>(cluster: &TestCluster, read: impl Fn(Metrics) -> T) -> Vec<T> {
-    cluster.nodes.keys().map(|node| read(metrics(cluster, *node))).collect()
+    cluster.nodes.keys().map(|node| read(cluster.metrics(*node))).collect()
 }
 
 fn sum(cluster: &TestCluster, read: impl Fn(Metrics) -> u64) -> u64 {
@@ -67,7 +53,7 @@ fn lags(cluster: &TestCluster) -> Vec<String> {
 
 fn find_coordinator(cluster: &mut TestCluster) -> NodeId {
     let request = FindCoordinatorRequest { key: "any".into(), ..Default::default() };
-    let ResponseBody::FindCoordinator(found) = cluster.ask(ONE, CONN, 3, request) else { panic!("wrong API") };
+    let found = body_of!(FindCoordinator, cluster.ask(ONE, CONN, 3, request));
     cluster.pass(Duration::from_secs(1));
     NodeId(found.node_id.try_into().expect("there is a coordinator"))
 }
@@ -81,7 +67,7 @@ fn commit(cluster: &mut TestCluster, coordinator: NodeId, group: &str, topic: &s
     });
     let topic = OffsetCommitRequestTopic { name: topic.into(), partitions: partitions.collect(), ..Default::default() };
     let request = OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() };
-    let ResponseBody::OffsetCommit(response) = cluster.ask(coordinator, CONN, 7, request) else { panic!("wrong API") };
+    let response = body_of!(OffsetCommit, cluster.ask(coordinator, CONN, 7, request));
     assert!(response.topics[0].partitions.iter().all(|it| it.error_code == 0), "{response:?}");
 }
 
@@ -102,7 +88,7 @@ fn leader_counts_appended_batches_but_not_duplicates_or_rejections() {
     cluster.pass(Duration::from_secs(1));
 
     let size = records.len() as u64;
-    let topic = metrics(&cluster, leader).topics.remove(0);
+    let topic = cluster.metrics(leader).topics.remove(0);
     assert_eq!((topic.name.as_str(), topic.traffic.bytes_in, topic.traffic.records_in), ("tides", size, 3));
     assert_eq!(sum(&cluster, |it| it.traffic.records_in), 3, "followers count nothing");
     assert_eq!(of_each_broker(&cluster, |it| (it.log_bytes, it.topics[0].log_bytes)), [(size, size); 3]);
@@ -116,9 +102,9 @@ fn fetched_records_are_counted_from_memory_and_from_disk() {
     let records = batch(None, &["ebb", &"flood".repeat(400)], 1);
     (0..200).for_each(|_| assert_eq!(cluster.produce(ONE, CONN, "tides", records.clone()).error_code, 0));
     let fetch = |cluster: &mut TestCluster, offset: i64| {
-        let before = metrics(cluster, ONE).topics[0].traffic;
+        let before = cluster.metrics(ONE).topics[0].traffic;
         let bytes = cluster.fetch(ONE, CONN, "tides", offset, 0).records.map_or(0, |it| it.len()) as u64;
-        let after = metrics(cluster, ONE).topics[0].traffic;
+        let after = cluster.metrics(ONE).topics[0].traffic;
         assert_eq!(after.bytes_out - before.bytes_out, bytes);
         assert_eq!(after.records_out - before.records_out, 2 * bytes / records.len() as u64);
         bytes / records.len() as u64
@@ -141,12 +127,12 @@ fn deleted_topic_loses_its_series_and_stays_in_the_totals() {
     commit(&mut cluster, coordinator, "readers", "tides", &[1]);
     assert_eq!(lags(&cluster), ["readers tides 1"]);
 
-    delete(&mut cluster, "tides");
-    let tides = |cluster: &TestCluster| metrics(cluster, ONE).topics.into_iter().find(|it| it.name == "tides");
+    assert_eq!(cluster.delete_topic(ONE, "tides"), 0);
+    let tides = |cluster: &TestCluster| cluster.metrics(ONE).topics.into_iter().find(|it| it.name == "tides");
     assert_eq!(tides(&cluster), None);
     create(&mut cluster, ("tides", 1, 1), &[]);
     assert_eq!(tides(&cluster).map(|it| it.traffic.records_in), Some(0));
-    assert_eq!((lags(&cluster).len(), metrics(&cluster, ONE).traffic.records_in), (0, 2));
+    assert_eq!((lags(&cluster).len(), cluster.metrics(ONE).traffic.records_in), (0, 2));
 }
 
 #[test]
@@ -192,7 +178,7 @@ fn coordinator_reports_the_lag_of_partitions_that_only_other_brokers_hold() {
     commit(&mut cluster, coordinator, "readers", topic, &[2]);
     cluster.pass(Duration::from_secs(1));
     assert_eq!(lags(&cluster), [format!("readers {topic} 3")]);
-    assert_eq!(metrics(&cluster, coordinator).lags.len(), 1);
+    assert_eq!(cluster.metrics(coordinator).lags.len(), 1);
 
     cluster.ask(coordinator, CONN, 2, DeleteGroupsRequest { groups_names: vec!["readers".into()] });
     assert_eq!(lags(&cluster), [""; 0]);
@@ -239,7 +225,7 @@ fn compaction_backlog_lasts_until_the_segments_are_compacted() {
         cluster.pass(Duration::from_secs(3));
     }
     let backlog = |cluster: &TestCluster| {
-        let found = metrics(cluster, ONE);
+        let found = cluster.metrics(ONE);
         (found.compaction_backlog_partitions, found.compaction_backlog_bytes)
     };
     assert_eq!(backlog(&cluster), (1, records.len() as u64));
@@ -253,25 +239,25 @@ fn disk_space_from_the_host_appears_in_metrics_and_describe_log_dirs() {
     let mut cluster = start(1);
     let described = |cluster: &mut TestCluster| {
         let response = cluster.ask(ONE, CONN, 4, DescribeLogDirsRequest { topics: None });
-        let ResponseBody::DescribeLogDirs(response) = response else { panic!("wrong API") };
+        let response = body_of!(DescribeLogDirs, response);
         (response.results[0].total_bytes, response.results[0].usable_bytes)
     };
-    assert_eq!((described(&mut cluster), metrics(&cluster, ONE).disk_space), ((-1, -1), None));
+    assert_eq!((described(&mut cluster), cluster.metrics(ONE).disk_space), ((-1, -1), None));
     let space = DiskSpace::new(u64::MAX, 4_096);
     cluster.inputs.push_back((ONE, Input::DiskSpace(space)));
-    assert_eq!((described(&mut cluster), metrics(&cluster, ONE).disk_space), ((i64::MAX, 4_096), Some(space)));
+    assert_eq!((described(&mut cluster), cluster.metrics(ONE).disk_space), ((i64::MAX, 4_096), Some(space)));
 }
 
 #[test]
 fn full_disk_is_reported_until_space_returns() {
     let mut cluster = start(1);
     create(&mut cluster, ("tides", 1, 1), &[]);
-    assert!(!metrics(&cluster, ONE).is_disk_full);
-    cluster.nodes.get_mut(&ONE).expect("the broker runs").disk.full = true;
+    assert!(!cluster.metrics(ONE).is_disk_full);
+    cluster.disk(ONE).full = true;
     let records = batch(None, &[&"flood".repeat(2_000)], 1);
     assert!((0..200).any(|_| cluster.produce(ONE, CONN, "tides", records.clone()).error_code != 0));
-    assert!(metrics(&cluster, ONE).is_disk_full);
-    cluster.nodes.get_mut(&ONE).expect("the broker runs").disk.full = false;
+    assert!(cluster.metrics(ONE).is_disk_full);
+    cluster.disk(ONE).full = false;
     cluster.pass(Duration::from_secs(3));
-    assert!(!metrics(&cluster, ONE).is_disk_full);
+    assert!(!cluster.metrics(ONE).is_disk_full);
 }

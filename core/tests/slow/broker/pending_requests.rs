@@ -7,12 +7,9 @@ use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::peers::{others, serves, strict, topic};
+use crate::support::peers::others;
 use crate::support::requests::{batch, fetch, produce};
-use crate::support::test_cluster::{Seen, TestCluster};
-
-const ONE: NodeId = NodeId(1);
+use crate::support::test_cluster::{ONE, Seen, TestCluster};
 
 fn list(topic: &str, timestamp: i64) -> RequestBody {
     let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
@@ -27,7 +24,7 @@ fn delete(name: &str) -> RequestBody {
 
 /// Sends a request on a connection of its own, and lets no time pass.
 fn send(cluster: &mut TestCluster, node: NodeId, body: &RequestBody) -> ConnId {
-    let conn = cluster.open(node, 100 + cluster.nodes[&node].next_request);
+    let conn = cluster.connect_to(node);
     let version = match body {
         RequestBody::Fetch(_) | RequestBody::Produce(_) => 11,
         RequestBody::InitProducerId(_) => 2,
@@ -50,17 +47,13 @@ fn outcome(cluster: &TestCluster, conn: ConnId) -> Option<ErrorCode> {
     })
 }
 
-fn segments(cluster: &TestCluster) -> usize {
-    cluster.nodes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Segment).count()
-}
-
 /// Gives each topic a record that is in a file and no longer in memory; then the disk keeps reads waiting.
 fn on_a_slow_disk(nodes: u32, topics: &[&str]) -> TestCluster {
-    let mut cluster = strict(nodes, |cluster| cluster.settings.tail_bytes = 0);
+    let mut cluster = TestCluster::strict(nodes, |cluster| cluster.settings.tail_bytes = 0);
     for name in topics {
-        let group = topic(&mut cluster, name, nodes as i16);
+        let group = cluster.create_partition(name, nodes as i16);
         cluster.ready();
-        let leader = serves(&cluster, group);
+        let leader = cluster.leader_of(group);
         send(&mut cluster, leader, &produce(name, batch(None, &[&"x".repeat(3_000)], 7)));
     }
     cluster.pass(Duration::from_millis(100));
@@ -78,17 +71,20 @@ fn reads_of_a_deleted_topic_end_at_once_and_its_files_go_when_the_disk_is_done_w
     send(&mut cluster, ONE, &delete("gone"));
     assert_eq!(gone.map(|conn| outcome(&cluster, conn)), [Some(ErrorCode::UnknownTopicOrPartition); 3]);
     cluster.pass(Duration::from_millis(100));
-    assert_eq!((kept.map(|conn| outcome(&cluster, conn)), segments(&cluster)), ([None; 2], 2));
+    assert_eq!((kept.map(|conn| outcome(&cluster, conn)), cluster.files(ONE, FileKind::Segment).len()), ([None; 2], 2));
     cluster.release_disk_commands();
-    assert_eq!((kept.map(|conn| outcome(&cluster, conn)), segments(&cluster)), ([Some(ErrorCode::None); 2], 1));
+    assert_eq!(
+        (kept.map(|conn| outcome(&cluster, conn)), cluster.files(ONE, FileKind::Segment).len()),
+        ([Some(ErrorCode::None); 2], 1)
+    );
 }
 
 #[test]
 fn what_waits_for_followers_ends_when_its_topic_is_deleted() {
-    let mut cluster = strict(3, |_| {});
-    let group = topic(&mut cluster, "t", 3);
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let group = cluster.create_partition("t", 3);
     cluster.ready();
-    let leader = serves(&cluster, group);
+    let leader = cluster.leader_of(group);
     cluster.spoils = |envelope| envelope.messages.retain(|message| message.group == RaftGroupId::CONTROLLER);
     let waiting = [produce("t", batch(None, &["x"], 1)), list("t", -1)].map(|it| send(&mut cluster, leader, &it));
     assert_eq!(waiting.map(|conn| outcome(&cluster, conn)), [None; 2]);
@@ -99,10 +95,10 @@ fn what_waits_for_followers_ends_when_its_topic_is_deleted() {
 
 #[test]
 fn a_leader_that_is_cut_off_sends_its_clients_away_when_it_steps_down() {
-    let mut cluster = strict(3, |_| {});
-    let group = topic(&mut cluster, "t", 3);
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let group = cluster.create_partition("t", 3);
     cluster.ready();
-    let leader = serves(&cluster, group);
+    let leader = cluster.leader_of(group);
     cluster.cut_off.insert(leader);
     let requests = [produce("t", batch(None, &["x"], 1)), list("t", -1), fetch("t", 0, 9_000), fetch("t", 5, 9_000)];
     let waiting = requests.map(|it| send(&mut cluster, leader, &it));
@@ -115,8 +111,8 @@ fn a_leader_that_is_cut_off_sends_its_clients_away_when_it_steps_down() {
 
 #[test]
 fn a_fetch_ends_at_its_deadline_also_between_two_ticks() {
-    let mut cluster = strict(1, |_| {});
-    topic(&mut cluster, "t", 1);
+    let mut cluster = TestCluster::strict(1, |_| {});
+    cluster.create_partition("t", 1);
     let conn = send(&mut cluster, ONE, &fetch("t", 0, 7));
     cluster.pass(Duration::from_millis(6));
     assert_eq!(outcome(&cluster, conn), None);
@@ -126,9 +122,9 @@ fn a_fetch_ends_at_its_deadline_also_between_two_ticks() {
 
 #[test]
 fn a_command_is_sent_again_until_its_time_is_up_and_the_next_one_is_sent_anew() {
-    let mut cluster = strict(3, |_| {});
-    topic(&mut cluster, "t", 3);
-    let [at, _] = others(serves(&cluster, RaftGroupId::CONTROLLER));
+    let mut cluster = TestCluster::strict(3, |_| {});
+    cluster.create_partition("t", 3);
+    let [at, _] = others(cluster.leader_of(RaftGroupId::CONTROLLER));
     let new_producer = RequestBody::from(InitProducerIdRequest::default());
     cluster.spoils = |envelope| envelope.commands.clear();
     let lost = [delete("t"), new_producer.clone()].map(|it| send(&mut cluster, at, &it));
@@ -145,15 +141,15 @@ fn a_command_is_sent_again_until_its_time_is_up_and_the_next_one_is_sent_anew() 
 /// The controller would refuse it, as a command of a life that it does not know.
 #[test]
 fn a_command_waits_for_the_registration_of_its_broker_and_no_longer() {
-    let mut cluster = strict(3, |_| {});
-    let [at, _] = others(serves(&cluster, RaftGroupId::CONTROLLER));
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let [at, _] = others(cluster.leader_of(RaftGroupId::CONTROLLER));
     cluster.pass(Duration::from_millis(100));
     cluster.loses = |_, _, envelope| envelope.commands.iter().any(|it| it.windows(4).any(|word| word == b"host"));
     cluster.restart(at);
     cluster.pass(Duration::from_millis(250));
     let conn = send(&mut cluster, at, &InitProducerIdRequest::default().into());
     cluster.loses = |_, _, _| false;
-    while cluster.nodes[&at].broker.status().waiting_for == "this broker's registration" {
+    while cluster.waiting_for(at) == "this broker's registration" {
         assert_eq!(outcome(&cluster, conn), None);
         cluster.pass(Duration::from_millis(1));
     }
@@ -163,7 +159,7 @@ fn a_command_waits_for_the_registration_of_its_broker_and_no_longer() {
 #[test]
 fn a_client_that_comes_too_early_is_disconnected() {
     let mut cluster = TestCluster::empty(3);
-    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.start_empty(ONE);
     cluster.watch = Some(|_, _, seen| match seen {
         Seen::Effect(Effect::Close { reason, .. }) => Some(reason.to_string()),
         _ => None,
@@ -176,8 +172,8 @@ fn a_client_that_comes_too_early_is_disconnected() {
 /// Its producer has given it up, and may have sent it anew on another connection.
 #[test]
 fn what_is_left_of_a_closed_connection_is_not_carried_out() {
-    let mut cluster = strict(1, |_| {});
-    topic(&mut cluster, "t", 1);
+    let mut cluster = TestCluster::strict(1, |_| {});
+    cluster.create_partition("t", 1);
     let conn = send(&mut cluster, ONE, &fetch("t", 0, 9_000));
     let open = |cluster: &TestCluster| {
         let status = cluster.nodes[&ONE].broker.status();

@@ -6,21 +6,18 @@ use tidelog_broker::effect::Input;
 use tidelog_broker::halt::Halt;
 use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
 use tidelog_protocol::id::{DirectoryId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::requests::{self, batch, fetch};
-use crate::support::test_cluster::TestCluster;
-
-const ONE: NodeId = NodeId(1);
+use crate::support::requests::{self, batch, body_of, fetch};
+use crate::support::test_cluster::{ONE, TestCluster};
 
 /// A client may create 10,000 partitions; the broker goes on.
 #[test]
 fn a_topic_of_many_partitions_can_be_served() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("many", 5_100, 1), &[]), 0);
 }
@@ -29,7 +26,6 @@ fn a_topic_of_many_partitions_can_be_served() {
 #[test]
 fn an_impatient_fetch_beyond_the_end_is_out_of_range() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     let code = cluster.fetch(ONE, conn, "t", 100, 0).error_code;
@@ -41,7 +37,6 @@ fn an_impatient_fetch_beyond_the_end_is_out_of_range() {
 #[test]
 fn a_fetch_that_was_early_waits_as_long_as_its_client_wants() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     // Leadership goes to the first replica.
@@ -68,7 +63,6 @@ fn a_fetch_that_was_early_waits_as_long_as_its_client_wants() {
 #[test]
 fn a_duplicate_has_the_original_log_append_time() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     let configs = [("message.timestamp.type", "LogAppendTime")];
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &configs), 0);
@@ -87,15 +81,13 @@ fn lie(cluster: &mut TestCluster, raft: RaftMessage) {
         messages: vec![GroupMessage { group: RaftGroupId::CONTROLLER, from: ReplicaId(2), to: ReplicaId(1), raft }],
         ..Envelope::default()
     };
-    cluster.inputs.push_back((ONE, Input::Peer { from: NodeId(2), envelope }));
-    cluster.settle();
+    cluster.deliver(ONE, NodeId(2), envelope);
 }
 
 /// No byte from outside reaches a panic of the crate: entries far beyond the log, said to follow term 0.
 #[test]
 fn an_append_that_follows_nothing_is_refused() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     lie(
         &mut cluster,
         RaftMessage {
@@ -114,7 +106,6 @@ fn an_append_that_follows_nothing_is_refused() {
 #[test]
 fn an_empty_append_that_follows_nothing_commits_nothing() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     lie(
         &mut cluster,
         RaftMessage {
@@ -132,7 +123,6 @@ fn an_empty_append_that_follows_nothing_commits_nothing() {
 #[test]
 fn leaders_of_nothing_are_forgotten() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 2), &[]), 0);
     cluster.pass(Duration::from_secs(1));
@@ -141,8 +131,7 @@ fn leaders_of_nothing_are_forgotten() {
     for round in 1..=30 {
         let leading = (0..1_000).map(|group| (RaftGroupId(round << 40 | group), Term(5))).collect();
         let envelope = Envelope { cluster: cluster_id, from: NodeId(2), to: ONE, leading, ..Envelope::default() };
-        cluster.inputs.push_back((ONE, Input::Peer { from: NodeId(2), envelope }));
-        cluster.settle();
+        cluster.deliver(ONE, NodeId(2), envelope);
         assert!(routes(&cluster) <= 10_100, "{} leaders are remembered in round {round}", routes(&cluster));
     }
     assert!(routes(&cluster) > 0 && cluster.nodes[&ONE].broker.status().ready, "the partition has a leader");
@@ -152,7 +141,6 @@ fn leaders_of_nothing_are_forgotten() {
 #[test]
 fn two_of_three_go_on_writing() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     let first = cluster.leader();
@@ -173,7 +161,6 @@ fn two_of_three_go_on_writing() {
 #[test]
 fn entries_are_rewritten_once() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     let first = cluster.leader();
@@ -194,7 +181,6 @@ fn entries_are_rewritten_once() {
 #[test]
 fn late_rejections_do_not_silence_a_follower() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     // Leadership goes to the partition's first replica, and stays there.
@@ -225,8 +211,7 @@ fn late_rejections_do_not_silence_a_follower() {
             messages: vec![message],
             ..Envelope::default()
         };
-        cluster.inputs.push_back((first, Input::Peer { from: other, envelope }));
-        cluster.settle();
+        cluster.deliver(first, other, envelope);
     }
     for _ in 0..3 {
         assert_eq!(cluster.produce(first, conn, "t", batch(None, &["x"], 1)).error_code, 0);
@@ -240,7 +225,6 @@ fn late_rejections_do_not_silence_a_follower() {
 #[test]
 fn a_closed_connection_leaves_no_call() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     cluster.send(ONE, conn, 12, &fetch("t", 0, 300_000));
@@ -254,7 +238,6 @@ fn a_closed_connection_leaves_no_call() {
 #[test]
 fn a_wiped_broker_does_not_vote_as_the_old_one() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     let first = cluster.leader();
@@ -270,7 +253,7 @@ fn a_wiped_broker_does_not_vote_as_the_old_one() {
     cluster.nodes.remove(&wiped);
     cluster.inputs.clear();
     cluster.directories.insert(wiped, DirectoryId([99; 16]));
-    cluster.start(wiped, MemoryDisk::default(), 1);
+    cluster.start_empty(wiped);
     cluster.start(late, asleep.disk, asleep.boots + 1);
     cluster.settle();
     cluster.pass(Duration::from_secs(20));
@@ -285,7 +268,6 @@ fn a_wiped_broker_does_not_vote_as_the_old_one() {
 #[test]
 fn no_epoch_has_no_end() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     let request = OffsetForLeaderEpochRequest {
@@ -295,9 +277,7 @@ fn no_epoch_has_no_end() {
             partitions: vec![OffsetForLeaderPartition { partition: 0, current_leader_epoch: -1, leader_epoch: -1 }],
         }],
     };
-    let ResponseBody::OffsetForLeaderEpoch(response) = cluster.ask(ONE, conn, 4, request) else {
-        panic!("another answer")
-    };
+    let response = body_of!(OffsetForLeaderEpoch, cluster.ask(ONE, conn, 4, request));
     let answer = &response.topics[0].partitions[0];
     assert_eq!((answer.leader_epoch, answer.end_offset), (-1, -1));
 }
@@ -305,7 +285,6 @@ fn no_epoch_has_no_end() {
 #[test]
 fn fetch_returns_nothing_beyond_the_epoch_end_that_follows_it() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     cluster.pass(Duration::from_secs(1));
@@ -321,15 +300,14 @@ fn fetch_returns_nothing_beyond_the_epoch_end_that_follows_it() {
 /// A broker that starts on a full disk has no file for its journal; once there is room it goes on by itself.
 #[test]
 fn a_broker_that_starts_on_a_full_disk_waits_for_space() {
-    let mut cluster = TestCluster::new(1);
-    cluster.nodes.remove(&ONE);
+    let mut cluster = TestCluster::empty(1);
     cluster.start(ONE, MemoryDisk { full: true, ..MemoryDisk::default() }, 1);
     cluster.settle();
     cluster.pass(Duration::from_secs(1));
     assert!(!cluster.nodes[&ONE].broker.status().ready);
-    cluster.nodes.get_mut(&ONE).expect("it lives").disk.full = false;
+    cluster.disk(ONE).full = false;
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(cluster.nodes[&ONE].broker.status().waiting_for, "");
+    assert_eq!(cluster.waiting_for(ONE), "");
 }
 
 /// To pass over what it does not know would make a replica another than those that do know: the broker ends, and again when it is started
@@ -365,7 +343,6 @@ fn spoil(envelope: &mut Envelope, groups: fn(RaftGroupId) -> bool, change: fn(&m
 /// Why a broker ends whose entries are spoiled like this, now and when it is started again.
 fn ends_with(spoils: fn(&mut Envelope)) -> String {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     cluster.pass(Duration::from_secs(10));
@@ -395,7 +372,6 @@ fn ends_with(spoils: fn(&mut Envelope)) -> String {
 #[test]
 fn a_partition_at_rest_wakes_up_for_a_batch() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let mut conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("others", 400, 1), &[]), 0);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);

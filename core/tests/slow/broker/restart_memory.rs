@@ -2,12 +2,11 @@
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_protocol::id::{ConnId, FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;
 use crate::support::test_cluster::TestCluster;
-use crate::topics::changes_under_load::delete_records;
 
 const RECORDS: i64 = 300;
 
@@ -22,9 +21,7 @@ fn filled_with(nodes: u32, after_write: impl Fn(&mut TestCluster, ConnId, i64)) 
     cluster.settings.checkpoint_bytes = u64::MAX;
     cluster.settings.journal_files_target = 20;
     cluster.settings.journal_rest_bytes = u64::MAX / 2;
-    (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("t", 1, nodes as i16), &[]), 0);
     let leader = cluster.leader();
@@ -107,7 +104,7 @@ fn replay_does_not_wait_for_the_write_of_deleted_records() {
         // Without a state file there is no checkpoint, so the deletions stay in the journal.
         cluster.slow =
             |command| matches!(command, DiskCommand::Allocate { file, .. } if file.kind() == FileKind::State);
-        assert_eq!(delete_records(cluster, node, conn, offset + 1), (offset + 1, 0));
+        assert_eq!(cluster.delete_records(node, conn, offset + 1), (ErrorCode::None, offset + 1));
     });
     assert_eq!(cluster.partition(node).checkpoint.0, 0);
     let stopped = cluster.stop(node);

@@ -8,13 +8,11 @@ use tidelog_broker::effect::Effect;
 use tidelog_protocol::id::{ConnId, FileKind, NodeId, TopicId};
 use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, Records, ResponseBody};
+use tidelog_protocol::kafka::{ErrorCode, Records};
 use tidelog_protocol::time::Duration;
 
-use crate::support::requests::batch;
-use crate::support::test_cluster::{Seen, TestCluster};
-
-const ONE: NodeId = NodeId(1);
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, Seen, TestCluster};
 
 fn produce(cluster: &mut TestCluster, node: NodeId, conn: ConnId, topic: &str, records: Bytes) -> (i16, i64) {
     let answer = cluster.produce(node, conn, topic, records);
@@ -49,7 +47,7 @@ fn list(cluster: &mut TestCluster, node: NodeId, conn: ConnId, topic: &str, time
         }],
         ..ListOffsetsRequest::default()
     };
-    let ResponseBody::ListOffsets(response) = cluster.ask(node, conn, 7, request) else { panic!("another answer") };
+    let response = body_of!(ListOffsets, cluster.ask(node, conn, 7, request));
     let answer = &response.topics[0].partitions[0];
     (answer.error_code, answer.offset, answer.timestamp)
 }
@@ -57,7 +55,6 @@ fn list(cluster: &mut TestCluster, node: NodeId, conn: ConnId, topic: &str, time
 #[test]
 fn one_broker_creates_writes_reads_and_remembers() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("logs", 1, 1), &[]), 0);
     assert_eq!(cluster.create(ONE, conn, ("logs", 1, 1), &[]), ErrorCode::TopicAlreadyExists.code());
@@ -81,11 +78,10 @@ fn one_broker_creates_writes_reads_and_remembers() {
 #[test]
 fn a_duplicate_gets_the_original_offset_even_after_a_restart() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     cluster.create(ONE, conn, ("t", 1, 1), &[]);
     let request = InitProducerIdRequest { producer_id: -1, producer_epoch: -1, ..InitProducerIdRequest::default() };
-    let ResponseBody::InitProducerId(id) = cluster.ask(ONE, conn, 4, request) else { panic!("another answer") };
+    let id = body_of!(InitProducerId, cluster.ask(ONE, conn, 4, request));
     assert_eq!(id.error_code, 0);
     for sequence in 0..5 {
         let records = batch(Some((id.producer_id, 0, sequence)), &["x"], 1);
@@ -106,7 +102,6 @@ fn a_duplicate_gets_the_original_offset_even_after_a_restart() {
 #[test]
 fn three_brokers_replicate_and_outlive_their_leader() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     let first = cluster.leader();
@@ -131,7 +126,6 @@ fn three_brokers_replicate_and_outlive_their_leader() {
 #[test]
 fn a_deleted_topic_is_gone_and_another_of_its_name_is_empty() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     cluster.create(ONE, conn, ("t", 2, 1), &[]);
     produce(&mut cluster, ONE, conn, "t", batch(None, &["old"], 1));
@@ -140,7 +134,7 @@ fn a_deleted_topic_is_gone_and_another_of_its_name_is_empty() {
         timeout_ms: 5_000,
         ..DeleteTopicsRequest::default()
     };
-    let ResponseBody::DeleteTopics(response) = cluster.ask(ONE, conn, 6, request) else { panic!("another answer") };
+    let response = body_of!(DeleteTopics, cluster.ask(ONE, conn, 6, request));
     assert_eq!(response.responses[0].error_code, 0);
     assert_eq!(
         produce(&mut cluster, ONE, conn, "t", batch(None, &["lost"], 1)).0,
@@ -157,7 +151,6 @@ fn a_deleted_topic_is_gone_and_another_of_its_name_is_empty() {
 #[test]
 fn a_full_cluster_keeps_going_when_the_journal_wraps() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     let value = "x".repeat(4_000);
@@ -181,7 +174,6 @@ fn a_full_cluster_keeps_going_when_the_journal_wraps() {
 #[test]
 fn followers_write_for_no_reader() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), &[]), 0);
     cluster.ready();
@@ -208,11 +200,10 @@ fn followers_write_for_no_reader() {
 #[test]
 fn a_topic_may_be_named_by_its_id() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("logs", 1, 1), &[]), 0);
     let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-    let ResponseBody::Metadata(metadata) = cluster.ask(ONE, conn, 12, request) else { panic!("another answer") };
+    let metadata = body_of!(Metadata, cluster.ask(ONE, conn, 12, request));
     let id = metadata.topics.iter().find(|topic| topic.name.as_deref() == Some("logs")).expect("it is there").topic_id;
     let data = |topic_id| {
         let records = Some(batch(None, &["a"], 1_000).into());
@@ -221,7 +212,7 @@ fn a_topic_may_be_named_by_its_id() {
     };
     let topic_data = vec![data(id), data(TopicId([9; 16]))];
     let request = ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data, ..ProduceRequest::default() };
-    let ResponseBody::Produce(response) = cluster.ask(ONE, conn, 13, request) else { panic!("another answer") };
+    let response = body_of!(Produce, cluster.ask(ONE, conn, 13, request));
     let told = response.responses.iter().map(|topic| (topic.topic_id, topic.partition_responses[0].error_code));
     let unknown = (TopicId([9; 16]), ErrorCode::UnknownTopicId.code());
     assert_eq!(told.collect::<Vec<_>>(), [(id, 0), unknown]);

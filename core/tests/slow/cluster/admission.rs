@@ -2,7 +2,7 @@
 
 use tidelog_broker::formation::Membership;
 use tidelog_broker::halt::Halt;
-use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, TopicId};
+use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, RaftGroupId, TopicId};
 use tidelog_protocol::kafka::messages::{
     AddRaftVoterRequest, DescribeQuorumPartition, DescribeQuorumPartitionState, DescribeQuorumReplica,
     DescribeQuorumRequest, DescribeQuorumTopic, InitProducerIdRequest,
@@ -11,32 +11,12 @@ use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::members::founded;
-use crate::support::peers::{others, strict, topic};
+use crate::support::peers::others;
+use crate::support::requests::body_of;
 use crate::support::test_cluster::TestCluster;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const MADE_UP: DirectoryId = DirectoryId([77; 16]);
-
-fn controller(cluster: &TestCluster) -> NodeId {
-    let leads = |node: &NodeId| {
-        cluster.nodes[node].broker.status().groups.iter().any(|group| group.group.0 == 0 && group.serving)
-    };
-    NODES.into_iter().filter(|node| cluster.nodes.contains_key(node)).find(leads).expect("there is a controller")
-}
-
-/// Asks a broker to take in another; what it answers, once it does.
-fn admit(cluster: &mut TestCluster, at: NodeId, conn: ConnId, node: NodeId, directory: DirectoryId) -> ErrorCode {
-    let request = AddRaftVoterRequest {
-        timeout_ms: 5_000,
-        voter_id: node.0.cast_signed(),
-        voter_directory_id: TopicId(directory.0),
-        ..AddRaftVoterRequest::default()
-    };
-    let ResponseBody::AddRaftVoter(response) = cluster.ask(at, conn, 0, request) else { panic!("another answer") };
-    ErrorCode::from_code(response.error_code).expect("a known code")
-}
 
 /// A broker, and the disk it has.
 type Seat = (i32, DirectoryId);
@@ -54,20 +34,19 @@ fn partition(cluster: &mut TestCluster, at: NodeId, conn: ConnId) -> DescribeQuo
     let partitions = vec![DescribeQuorumPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumTopic { topic_name: "__cluster_metadata".into(), partitions }];
     let request = DescribeQuorumRequest { topics };
-    let ResponseBody::DescribeQuorum(response) = cluster.ask(at, conn, 2, request) else { panic!("another answer") };
+    let response = body_of!(DescribeQuorum, cluster.ask(at, conn, 2, request));
     response.topics[0].partitions[0].clone()
 }
 
 /// Three brokers, of which the third, which does not lead, came back with an empty disk.
 fn with_one_wiped() -> (TestCluster, NodeId, DirectoryId) {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
-    let controller = controller(&cluster);
+    let controller = cluster.leader_of(RaftGroupId::CONTROLLER);
     let wiped = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
     cluster.nodes.remove(&wiped);
     let directory = DirectoryId([100 + wiped.0 as u8; 16]);
     cluster.directories.insert(wiped, directory);
-    cluster.start(wiped, MemoryDisk::default(), 1);
+    cluster.start_empty(wiped);
     cluster.settle();
     cluster.pass(Duration::from_secs(2));
     (cluster, wiped, directory)
@@ -76,17 +55,17 @@ fn with_one_wiped() -> (TestCluster, NodeId, DirectoryId) {
 #[test]
 fn nobody_is_admitted_who_has_not_asked() {
     let (mut cluster, wiped, _) = with_one_wiped();
-    let controller = controller(&cluster);
+    let controller = cluster.leader_of(RaftGroupId::CONTROLLER);
     let conn = cluster.open(controller, 1);
     let before = quorum(&mut cluster, controller, conn);
     // A directory that no broker has: for the broker that waits, and for those that are members.
     for node in NODES {
-        assert_eq!(admit(&mut cluster, controller, conn, node, MADE_UP), ErrorCode::InvalidRequest);
+        assert_eq!(cluster.admit(controller, conn, node, MADE_UP), ErrorCode::InvalidRequest);
     }
     // Other brokers do not know which brokers asked the controller; they send the client there.
     let other = NODES.into_iter().find(|node| *node != controller && *node != wiped).expect("there are three");
     let elsewhere = cluster.open(other, 2);
-    assert_eq!(admit(&mut cluster, other, elsewhere, controller, MADE_UP), ErrorCode::NotController);
+    assert_eq!(cluster.admit(other, elsewhere, controller, MADE_UP), ErrorCode::NotController);
     cluster.pass(Duration::from_secs(2));
     assert_eq!(quorum(&mut cluster, controller, conn), before);
     assert_eq!(cluster.nodes[&wiped].broker.status().membership, Membership::Observer);
@@ -95,27 +74,27 @@ fn nobody_is_admitted_who_has_not_asked() {
 #[test]
 fn a_wiped_broker_that_was_admitted_counts() {
     let (mut cluster, wiped, directory) = with_one_wiped();
-    let first = controller(&cluster);
+    let first = cluster.leader_of(RaftGroupId::CONTROLLER);
     let conn = cluster.open(first, 1);
     assert!(!cluster.nodes[&wiped].broker.status().ready);
     let (voters, observers) = quorum(&mut cluster, first, conn);
     let asks = (wiped.0.cast_signed(), directory);
     assert!(!voters.contains(&asks) && observers.contains(&asks), "{voters:?} {observers:?}");
 
-    assert_eq!(admit(&mut cluster, first, conn, wiped, directory), ErrorCode::None);
+    assert_eq!(cluster.admit(first, conn, wiped, directory), ErrorCode::None);
     cluster.pass(Duration::from_secs(5));
     assert!(cluster.nodes[&wiped].broker.status().ready);
     let (voters, observers) = quorum(&mut cluster, first, conn);
     assert!(voters.contains(&asks) && voters.len() == 3 && observers.is_empty(), "{voters:?} {observers:?}");
     // Twice is once.
-    assert_eq!(admit(&mut cluster, first, conn, wiped, directory), ErrorCode::None);
+    assert_eq!(cluster.admit(first, conn, wiped, directory), ErrorCode::None);
 
     // One of the others dies: the two that are left decide, so the newcomer's vote is one.
     cluster.nodes.remove(&first);
     cluster.pass(Duration::from_secs(5));
-    let second = controller(&cluster);
+    let second = cluster.leader_of(RaftGroupId::CONTROLLER);
     let conn = cluster.open(second, 1);
-    assert_eq!(admit(&mut cluster, second, conn, wiped, directory), ErrorCode::None);
+    assert_eq!(cluster.admit(second, conn, wiped, directory), ErrorCode::None);
 }
 
 #[test]
@@ -125,15 +104,15 @@ fn who_was_admitted_and_only_listens_does_not_seem_to_ask() {
     for node in NODES.into_iter().chain([newcomer]) {
         cluster.lists.insert(node, NODES.to_vec());
     }
-    NODES.into_iter().for_each(|node| cluster.start(node, MemoryDisk::default(), 1));
+    NODES.into_iter().for_each(|node| cluster.start_empty(node));
     cluster.settle();
     cluster.ready();
-    cluster.start(newcomer, MemoryDisk::default(), 1);
+    cluster.start_empty(newcomer);
     cluster.settle();
     cluster.pass(Duration::from_secs(2));
-    let first = controller(&cluster);
+    let first = cluster.leader_of(RaftGroupId::CONTROLLER);
     let conn = cluster.open(first, 1);
-    assert_eq!(admit(&mut cluster, first, conn, newcomer, DirectoryId([4; 16])), ErrorCode::None);
+    assert_eq!(cluster.admit(first, conn, newcomer, DirectoryId([4; 16])), ErrorCode::None);
     cluster.ready();
     for node in NODES {
         let conn = cluster.open(node, 2);
@@ -143,15 +122,6 @@ fn who_was_admitted_and_only_listens_does_not_seem_to_ask() {
     }
 }
 
-/// The id of a new producer.
-fn producer_id(cluster: &mut TestCluster, node: NodeId) -> i64 {
-    let conn = cluster.open(node, 500 + cluster.nodes[&node].next_request);
-    let request = InitProducerIdRequest { transaction_timeout_ms: 1_000, ..InitProducerIdRequest::default() };
-    let ResponseBody::InitProducerId(response) = cluster.ask(node, conn, 2, request) else { panic!("another answer") };
-    assert_eq!(response.error_code, 0);
-    response.producer_id
-}
-
 /// It hears the whole history, one message at a time, and in it what its predecessor of the same boot number was given.
 #[test]
 fn what_a_predecessor_was_given_is_not_given_again() {
@@ -159,10 +129,8 @@ fn what_a_predecessor_was_given_is_not_given_again() {
     cluster.settings.append_bytes = 1;
     cluster.settings.window_bytes = 64 << 20;
     cluster.settings.checkpoint_bytes = 128 << 20;
-    NODES.into_iter().for_each(|node| cluster.start(node, MemoryDisk::default(), 1));
-    cluster.settle();
-    cluster.ready();
-    let mut given: Vec<i64> = NODES.into_iter().map(|node| producer_id(&mut cluster, node)).collect();
+    cluster.start_all();
+    let mut given: Vec<i64> = NODES.into_iter().map(|node| cluster.new_producer_id(node)).collect();
     // The others begin a life without it: they keep all that they have, for it.
     let wiped = NodeId(3);
     cluster.nodes.remove(&wiped);
@@ -174,7 +142,7 @@ fn what_a_predecessor_was_given_is_not_given_again() {
     cluster.pass(Duration::from_secs(2));
     let directory = DirectoryId([103; 16]);
     cluster.directories.insert(wiped, directory);
-    cluster.start(wiped, MemoryDisk::default(), 1);
+    cluster.start_empty(wiped);
     cluster.settle();
     cluster.pass(Duration::from_secs(2));
     cluster.spoils = |envelope| {
@@ -184,7 +152,7 @@ fn what_a_predecessor_was_given_is_not_given_again() {
             message.raft.entries.is_empty() || laden == 1
         });
     };
-    let first = controller(&cluster);
+    let first = cluster.leader_of(RaftGroupId::CONTROLLER);
     let conn = cluster.open(first, 1);
     let request = AddRaftVoterRequest {
         timeout_ms: 5_000,
@@ -241,7 +209,7 @@ fn what_is_asked_about_another_quorum_is_refused() {
     ];
     for topics in bad {
         let request = DescribeQuorumRequest { topics };
-        let ResponseBody::DescribeQuorum(told) = cluster.ask(one, conn, 2, request) else { panic!("another answer") };
+        let told = body_of!(DescribeQuorum, cluster.ask(one, conn, 2, request));
         assert_eq!(told.error_code, ErrorCode::UnknownTopicOrPartition.code());
     }
     let voter = partition(&mut cluster, one, conn).current_voters.remove(0);
@@ -251,7 +219,7 @@ fn what_is_asked_about_another_quorum_is_refused() {
         "the only voter is in contact with itself"
     );
     let request = AddRaftVoterRequest { cluster_id: Some("other".into()), voter_id: 2, ..Default::default() };
-    let ResponseBody::AddRaftVoter(told) = cluster.ask(one, conn, 0, request) else { panic!("another answer") };
+    let told = body_of!(AddRaftVoter, cluster.ask(one, conn, 0, request));
     assert_eq!(told.error_code, ErrorCode::InconsistentClusterId.code());
 }
 
@@ -259,21 +227,18 @@ fn what_is_asked_about_another_quorum_is_refused() {
 #[test]
 fn a_disk_that_was_replaced_ends_its_broker() {
     // From the next level on, the other brokers stop it before it learns of the admission from its log.
-    let mut cluster = founded(3, |cluster| cluster.newest.extend(NODES.map(|node| (node, FeatureLevel::SHARE_GROUPS))));
-    let controller = controller(&cluster);
+    let mut cluster =
+        TestCluster::with(3, |cluster| cluster.newest.extend(NODES.map(|node| (node, FeatureLevel::SHARE_GROUPS))));
+    let controller = cluster.leader_of(RaftGroupId::CONTROLLER);
     let node = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
     let old = cluster.stop(node);
     cluster.directories.insert(node, MADE_UP);
-    cluster.start(node, MemoryDisk::default(), 1);
+    cluster.start_empty(node);
     cluster.settle();
     cluster.pass(Duration::from_secs(2));
     cluster.stop(node);
     let conn = cluster.open(controller, 1);
-    assert_eq!(
-        admit(&mut cluster, controller, conn, node, MADE_UP),
-        ErrorCode::RequestTimedOut,
-        "it does not vote yet"
-    );
+    assert_eq!(cluster.admit(controller, conn, node, MADE_UP), ErrorCode::RequestTimedOut, "it does not vote yet");
     cluster.directories.remove(&node);
     cluster.start_again(node, old);
     cluster.pass(Duration::from_secs(3));
@@ -287,16 +252,16 @@ fn a_disk_that_was_replaced_ends_its_broker() {
 /// It hears the history one entry at a time, and until its admission that names the former disk, and the replicas which that one had.
 #[test]
 fn a_new_disk_neither_begins_the_replicas_of_the_former_nor_takes_itself_for_replaced() {
-    let mut cluster = strict(3, |cluster| cluster.settings.append_bytes = 1);
-    let group = topic(&mut cluster, "t", 3);
+    let mut cluster = TestCluster::strict(3, |cluster| cluster.settings.append_bytes = 1);
+    let group = cluster.create_partition("t", 3);
     cluster.ready();
-    let [wiped, _] = others(controller(&cluster));
+    let [wiped, _] = others(cluster.leader_of(RaftGroupId::CONTROLLER));
     let former = cluster.partition(wiped).replica;
     // The others begin a life without it: they keep all that they have, for it.
     cluster.stop(wiped);
     others(wiped).into_iter().for_each(|node| cluster.restart(node));
     cluster.directories.insert(wiped, MADE_UP);
-    cluster.start(wiped, MemoryDisk::default(), 1);
+    cluster.start_empty(wiped);
     cluster.pass(Duration::from_secs(1));
     cluster.recovered.clear();
     cluster.spoils = |envelope| {
@@ -306,9 +271,9 @@ fn a_new_disk_neither_begins_the_replicas_of_the_former_nor_takes_itself_for_rep
             message.raft.entries.is_empty() || laden == 1
         });
     };
-    let at = controller(&cluster);
+    let at = cluster.leader_of(RaftGroupId::CONTROLLER);
     let conn = cluster.open(at, 1);
-    assert_eq!(admit(&mut cluster, at, conn, wiped, MADE_UP), ErrorCode::None);
+    assert_eq!(cluster.admit(at, conn, wiped, MADE_UP), ErrorCode::None);
     cluster.ready();
     assert!(!cluster.recovered.contains(&(wiped, group, former)), "{:?}", cluster.recovered);
     assert!(cluster.partition(wiped).votes);

@@ -7,7 +7,6 @@ use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::messages::MetadataRequest;
 use tidelog_protocol::time::Duration;
 
-use crate::support::members::founded;
 use crate::support::peers::{broken_link, others};
 use crate::support::test_cluster::{Seen, TestCluster};
 
@@ -15,7 +14,7 @@ type Loses = fn(NodeId, NodeId, &Envelope) -> bool;
 
 /// Returns three brokers with the topics `single` and `triple`, some seconds after the fault has begun.
 fn broken(loses: Loses) -> TestCluster {
-    let mut cluster = founded(3, |cluster| cluster.settings.broker_session_timeout = Duration::from_secs(1));
+    let mut cluster = TestCluster::with(3, |cluster| cluster.settings.broker_session_timeout = Duration::from_secs(1));
     assert_eq!((cluster.create_topic("single", 3, 1), cluster.create_topic("triple", 3, 3)), (0, 0));
     cluster.pass(Duration::from_secs(2));
     cluster.loses = loses;
@@ -96,7 +95,7 @@ fn new_partitions_do_not_span_a_broken_link() {
 /// Raft forgets in each election timeout which followers are active. That moment may coincide with every gossip round.
 #[test]
 fn controller_leader_hands_over_whenever_it_was_elected() {
-    let mut cluster = founded(3, |cluster| cluster.settings = Settings::node());
+    let mut cluster = TestCluster::with(3, |cluster| cluster.settings = Settings::node());
     for round in 0..40 {
         let leader = cluster.controller_leader();
         let [other, third] = others(leader)[..] else { panic!("there are three brokers") };

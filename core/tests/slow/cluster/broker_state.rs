@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 
 use tidelog_broker::disk::DiskCommand;
-use tidelog_broker::effect::Input;
 use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind};
-use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_protocol::id::{DirectoryId, NodeId, RaftGroupId, Term};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::peers::{blank, hear, others, said, serves, strict};
-use crate::support::requests::batch;
+use crate::support::peers::others;
+use crate::support::requests::{batch, body_of, error_of};
 use crate::support::test_cluster::TestCluster;
 
 const SESSION: Duration = Duration::from_secs(2);
@@ -23,28 +21,17 @@ const NEWS: Duration = Duration::from_millis(1_200);
 const FENCING: Duration = Duration(SESSION.0 + NEWS.0);
 
 fn cluster(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
-    strict(nodes, |cluster| {
+    TestCluster::strict(nodes, |cluster| {
         (cluster.settings.broker_session_timeout, cluster.settings.replica_lag_time_max) = (SESSION, LAG);
         prepare(cluster);
     })
-}
-
-fn connect(cluster: &mut TestCluster, node: NodeId) -> ConnId {
-    cluster.open(node, 1_000 + cluster.nodes[&node].next_request)
-}
-
-fn metadata(cluster: &mut TestCluster, node: NodeId) -> MetadataResponse {
-    let conn = connect(cluster, node);
-    let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-    let ResponseBody::Metadata(response) = cluster.ask(node, conn, 12, request) else { panic!("not Metadata") };
-    response
 }
 
 /// Returns the one value that all running brokers report.
 #[track_caller]
 fn agreed<T: PartialEq + std::fmt::Debug>(cluster: &mut TestCluster, read: impl Fn(MetadataResponse) -> T) -> T {
     let nodes: Vec<NodeId> = cluster.nodes.keys().copied().collect();
-    let mut reports: Vec<T> = nodes.into_iter().map(|node| read(metadata(cluster, node))).collect();
+    let mut reports: Vec<T> = nodes.into_iter().map(|node| read(cluster.metadata_at(node))).collect();
     assert!(reports.iter().all(|report| *report == reports[0]), "{reports:?}");
     reports.remove(0)
 }
@@ -66,25 +53,13 @@ fn state(cluster: &mut TestCluster, topic: &str) -> (i32, Vec<i32>, Vec<i32>) {
 
 /// Creates a topic with one partition on these brokers, and returns the error code.
 fn assign(cluster: &mut TestCluster, name: &str, broker_ids: &[i32]) -> i16 {
-    let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: broker_ids.to_vec() }];
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments,
-        configs: Vec::new(),
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
-    let node = serves(cluster, RaftGroupId::CONTROLLER);
-    let conn = connect(cluster, node);
-    let ResponseBody::CreateTopics(response) = cluster.ask(node, conn, 7, request) else { panic!("not CreateTopics") };
-    response.topics[0].error_code
+    cluster.create_on(cluster.leader_of(RaftGroupId::CONTROLLER), name, &[broker_ids], &[])
 }
 
 fn produce(cluster: &mut TestCluster, node: u32, topic: &str) -> ErrorCode {
-    let conn = connect(cluster, NodeId(node));
+    let conn = cluster.connect_to(NodeId(node));
     let response = cluster.produce(NodeId(node), conn, topic, batch(None, &[&"x".repeat(4_000)], 1));
-    ErrorCode::from_code(response.error_code).expect("a known code")
+    error_of(response.error_code)
 }
 
 fn produce_until_refused(cluster: &mut TestCluster, node: u32, topic: &str) -> ErrorCode {
@@ -93,7 +68,7 @@ fn produce_until_refused(cluster: &mut TestCluster, node: u32, topic: &str) -> E
 }
 
 fn set_full(cluster: &mut TestCluster, node: u32, full: bool) {
-    cluster.nodes.get_mut(&NodeId(node)).expect("it runs").disk.full = full;
+    cluster.disk(NodeId(node)).full = full;
 }
 
 /// Restarts a broker on an empty disk and admits it.
@@ -107,17 +82,12 @@ fn replace_disk(cluster: &mut TestCluster, node: NodeId) {
 
 /// Starts a broker on an empty disk and admits it.
 fn admit(cluster: &mut TestCluster, node: NodeId, directory: DirectoryId) {
-    cluster.start(node, MemoryDisk::default(), 1);
+    cluster.start_empty(node);
     cluster.settle();
     cluster.pass(NEWS);
-    let controller = serves(cluster, RaftGroupId::CONTROLLER);
-    let conn = connect(cluster, controller);
-    let (voter_id, voter_directory_id) = (node.0.cast_signed(), TopicId(directory.0));
-    let request = AddRaftVoterRequest { timeout_ms: 5_000, voter_id, voter_directory_id, ..Default::default() };
-    let ResponseBody::AddRaftVoter(response) = cluster.ask(controller, conn, 0, request) else {
-        panic!("not AddRaftVoter")
-    };
-    assert_eq!(response.error_code, 0, "{response:?}");
+    let controller = cluster.leader_of(RaftGroupId::CONTROLLER);
+    let conn = cluster.connect_to(controller);
+    assert_eq!(cluster.admit(controller, conn, node, directory), ErrorCode::None);
 }
 
 #[test]
@@ -135,10 +105,10 @@ fn silent_broker_is_fenced_after_its_session_timeout_and_returns_when_it_restart
     assert_eq!(agreed(&mut cluster, brokers), [1, 2]);
     assert_eq!(state(&mut cluster, "shared"), (1, vec![1, 2], vec![3]));
     assert_eq!(state(&mut cluster, "alone"), (-1, vec![], vec![3]));
-    assert_eq!(said(&cluster, NodeId(1), "fenced broker 3"), 1);
-    let conn = connect(&mut cluster, NodeId(2));
+    assert_eq!(cluster.note_count(NodeId(1), "fenced broker 3"), 1);
+    let conn = cluster.connect_to(NodeId(2));
     let described = cluster.ask(NodeId(2), conn, 1, DescribeClusterRequest::default());
-    let ResponseBody::DescribeCluster(described) = described else { panic!("not DescribeCluster") };
+    let described = body_of!(DescribeCluster, described);
     assert_eq!(described.brokers.iter().map(|broker| broker.broker_id).collect::<Vec<_>>(), [1, 2]);
 
     cluster.start_again(NodeId(3), stopped);
@@ -152,9 +122,8 @@ fn silent_broker_is_fenced_after_its_session_timeout_and_returns_when_it_restart
 fn broker_that_shuts_down_is_fenced_without_a_timeout() {
     let mut cluster = cluster(3, |cluster| cluster.settings.broker_session_timeout = Duration::from_secs(60));
     cluster.pass(NEWS);
-    let leaving = serves(&cluster, RaftGroupId::CONTROLLER);
-    cluster.inputs.push_back((leaving, Input::Stop));
-    cluster.settle();
+    let leaving = cluster.leader_of(RaftGroupId::CONTROLLER);
+    cluster.begin_shutdown(leaving);
     cluster.pass(NEWS);
     assert!(cluster.stop(leaving).stopped);
     assert!(!agreed(&mut cluster, brokers).contains(&leaving.0.cast_signed()));
@@ -163,12 +132,12 @@ fn broker_that_shuts_down_is_fenced_without_a_timeout() {
 #[test]
 fn isolated_broker_keeps_listing_the_others_and_is_unfenced_on_contact() {
     let mut cluster = cluster(3, |_| {});
-    let controller = serves(&cluster, RaftGroupId::CONTROLLER);
+    let controller = cluster.leader_of(RaftGroupId::CONTROLLER);
     let [isolated, _] = others(controller);
     cluster.cut_off.insert(isolated);
     cluster.pass(FENCING);
-    assert_eq!(brokers(metadata(&mut cluster, isolated)), [1, 2, 3]);
-    assert_eq!(brokers(metadata(&mut cluster, controller)).len(), 2);
+    assert_eq!(brokers(cluster.metadata_at(isolated)), [1, 2, 3]);
+    assert_eq!(brokers(cluster.metadata_at(controller)).len(), 2);
     cluster.cut_off.clear();
     cluster.pass(NEWS);
     assert!(!cluster.nodes[&controller].broker.inspect().image().expect("it runs").is_fenced(isolated));
@@ -191,13 +160,13 @@ fn observer_reports_brokers_offline_after_the_controller_loses_its_quorum() {
         admit(&mut cluster, observer, DirectoryId([4; 16]));
         cluster.ready();
         assert_eq!(assign(&mut cluster, "t", &[1, 2, 3]), 0);
-        let leader = serves(&cluster, RaftGroupId::CONTROLLER);
+        let leader = cluster.leader_of(RaftGroupId::CONTROLLER);
         let survivor = if leader_survives { leader } else { others(leader)[0] };
         for node in others(survivor) {
             cluster.stop(node);
         }
         cluster.pass(FENCING);
-        let offline = partitions(metadata(&mut cluster, observer), "t").remove(0).offline_replicas;
+        let offline = partitions(cluster.metadata_at(observer), "t").remove(0).offline_replicas;
         let stopped: Vec<i32> = (1..=3).filter(|id| *id != survivor.0.cast_signed()).collect();
         assert_eq!(offline, stopped, "the leader survives: {leader_survives}");
     }
@@ -216,11 +185,10 @@ fn lagging_follower_leaves_the_isr_and_stays_out_across_an_election() {
     assert_eq!(state(&mut cluster, "t"), (1, vec![1, 2, 3], vec![]));
     assert_eq!(agreed(&mut cluster, brokers), [1, 2, 3, 4, 5]);
 
-    cluster.inputs.push_back((NodeId(1), Input::Stop));
-    cluster.settle();
+    cluster.begin_shutdown(NodeId(1));
     for _ in 0..20 {
         cluster.pass(Duration::from_millis(50));
-        assert!(!partitions(metadata(&mut cluster, NodeId(5)), "t")[0].isr_nodes.contains(&4));
+        assert!(!partitions(cluster.metadata_at(NodeId(5)), "t")[0].isr_nodes.contains(&4));
     }
     cluster.stop(NodeId(1));
     cluster.lose(NodeId(1));
@@ -236,15 +204,15 @@ fn new_partitions_avoid_fenced_brokers_and_spread_over_racks() {
     let mut cluster = cluster(5, |cluster| cluster.racks = racks.map(|(node, rack)| (NodeId(node), rack)).into());
     cluster.stop(NodeId(5));
     cluster.pass(FENCING);
-    let conn = connect(&mut cluster, NodeId(1));
+    let conn = cluster.connect_to(NodeId(1));
     assert_eq!(cluster.create(NodeId(1), conn, ("pairs", 8, 2), &[]), 0);
-    for partition in partitions(metadata(&mut cluster, NodeId(1)), "pairs") {
+    for partition in partitions(cluster.metadata_at(NodeId(1)), "pairs") {
         let used: BTreeSet<&str> = partition.replica_nodes.iter().map(|node| racks[*node as usize - 1].1).collect();
         assert_eq!(used, BTreeSet::from(["a", "b"]), "{partition:?}");
         assert_eq!(partition.leader_id, partition.replica_nodes[0]);
     }
     assert_eq!(cluster.create(NodeId(1), conn, ("everywhere", 4, 5), &[]), 0);
-    for partition in partitions(metadata(&mut cluster, NodeId(1)), "everywhere") {
+    for partition in partitions(cluster.metadata_at(NodeId(1)), "everywhere") {
         assert_eq!((partition.replica_nodes[4], partition.isr_nodes.len()), (5, 4), "{partition:?}");
     }
     assert_eq!(assign(&mut cluster, "fenced", &[5]), ErrorCode::InvalidReplicaAssignment.code());
@@ -264,7 +232,7 @@ fn cluster_below_level_5_neither_sends_statuses_nor_fences() {
     cluster.stop(NodeId(3));
     cluster.pass(FENCING);
     assert_eq!(agreed(&mut cluster, brokers), [1, 2, 3]);
-    assert_eq!(partitions(metadata(&mut cluster, NodeId(1)), "t")[0].isr_nodes, [1, 2], "the leader knows its ISR");
+    assert_eq!(partitions(cluster.metadata_at(NodeId(1)), "t")[0].isr_nodes, [1, 2], "the leader knows its ISR");
 }
 
 #[test]
@@ -317,9 +285,9 @@ fn broker_that_missed_an_admission_follows_the_admitted_controller_leader() {
         let campaigns = |message: &GroupMessage| message.raft.kind == MessageKind::PreVote;
         from != NodeId(4) && envelope.messages.iter().any(campaigns)
     };
-    cluster.restart(serves(&cluster, RaftGroupId::CONTROLLER));
+    cluster.restart(cluster.leader_of(RaftGroupId::CONTROLLER));
     cluster.pass(Duration(2 * NEWS.0));
-    assert_eq!(serves(&cluster, RaftGroupId::CONTROLLER), NodeId(4));
+    assert_eq!(cluster.leader_of(RaftGroupId::CONTROLLER), NodeId(4));
     cluster.start_again(NodeId(5), absent);
     cluster.ready();
 }
@@ -336,8 +304,8 @@ fn brokers_become_ready_although_a_replaced_disk_held_the_only_majority() {
     assert_eq!(state(&mut cluster, "one"), (-1, vec![], vec![3]));
     assert_eq!(state(&mut cluster, "two"), (-1, vec![1], vec![3]));
     assert_eq!(state(&mut cluster, "three"), (1, vec![1, 2, 3], vec![]));
-    assert_eq!(said(&cluster, NodeId(3), "replaced disk: one-0, two-0;"), 1, "{:?}", cluster.notes);
-    assert_eq!(said(&cluster, NodeId(1), "replaced disk: two-0;"), 1);
+    assert_eq!(cluster.note_count(NodeId(3), "replaced disk: one-0, two-0;"), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.note_count(NodeId(1), "replaced disk: two-0;"), 1);
 }
 
 #[test]
@@ -346,7 +314,7 @@ fn brokers_become_ready_although_two_of_three_replicas_were_replaced() {
     assert_eq!(assign(&mut cluster, "t", &[3, 4, 5]), 0);
     cluster.stop(NodeId(5));
     replace_disk(&mut cluster, NodeId(4));
-    cluster.start(NodeId(5), MemoryDisk::default(), 1);
+    cluster.start_empty(NodeId(5));
     replace_disk(&mut cluster, NodeId(5));
     cluster.ready();
     cluster.pass(NEWS);
@@ -360,12 +328,12 @@ fn replaced_leader_reports_its_successor_in_the_isr_before_it_steps_down() {
     cluster.pass(NEWS);
     let (leader, successor) = (NodeId(1), NodeId(2));
     let group = cluster.nodes[&leader].broker.inspect().topic("t").expect("the topic exists").1[0];
-    let announcement = Envelope { leading: vec![(group, Term(99))], ..blank(&cluster, successor, leader) };
+    let announcement = Envelope { leading: vec![(group, Term(99))], ..cluster.empty_envelope(successor, leader) };
     cluster.stop(successor);
     cluster.pass(FENCING);
     assert_eq!(state(&mut cluster, "t").1, [1, 3]);
 
-    hear(&mut cluster, leader, successor, announcement);
-    let partition = partitions(metadata(&mut cluster, leader), "t").remove(0);
+    cluster.deliver(leader, successor, announcement);
+    let partition = partitions(cluster.metadata_at(leader), "t").remove(0);
     assert_eq!((partition.leader_id, partition.isr_nodes), (2, vec![1, 2, 3]));
 }

@@ -9,32 +9,24 @@ use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::peers::{others, serves, step, strict, topic};
+use crate::support::peers::others;
 use crate::support::requests::{batch, produce};
-use crate::support::test_cluster;
 use crate::support::test_cluster::TestCluster;
 
 /// Brokers that serve as leaders, one entry per group.
 fn leaders(cluster: &TestCluster) -> Vec<NodeId> {
-    let of = |node: &NodeId, test_node: &test_cluster::TestNode| {
-        let groups = test_node.broker.status().groups.into_iter().filter(|group| group.serving && !test_node.stopped);
-        groups.map(|_| *node).collect::<Vec<_>>()
-    };
-    cluster.nodes.iter().flat_map(|(node, test_node)| of(node, test_node)).collect()
+    cluster.leaders().into_iter().map(|(_, node, _)| node).collect()
 }
 
 #[test]
 fn a_stopping_broker_leaves_no_group_without_a_leader() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("orders", 6, 3), &[]), 0);
     cluster.ready();
     assert_eq!(leaders(&cluster).len(), 7);
     let stopping = leaders(&cluster)[0];
-    cluster.inputs.push_back((stopping, Input::Stop));
-    cluster.settle();
+    cluster.begin_shutdown(stopping);
     // Far below an election timeout: no follower had to notice that the leader is gone.
     cluster.pass(Duration::from_millis(60));
     assert!(cluster.nodes[&stopping].stopped, "it ends as soon as everything is handed over");
@@ -46,15 +38,13 @@ fn a_stopping_broker_leaves_no_group_without_a_leader() {
 #[test]
 fn a_broker_with_nobody_to_hand_over_to_ends_in_time() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let leader = leaders(&cluster)[0];
     for node in 1..=3 {
         if NodeId(node) != leader {
             cluster.nodes.remove(&NodeId(node));
         }
     }
-    cluster.inputs.push_back((leader, Input::Stop));
-    cluster.settle();
+    cluster.begin_shutdown(leader);
     cluster.pass(Duration::from_millis(1_100));
     assert!(cluster.nodes[&leader].stopped);
 }
@@ -62,21 +52,18 @@ fn a_broker_with_nobody_to_hand_over_to_ends_in_time() {
 #[test]
 fn a_lonely_broker_ends_at_once() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
-    cluster.inputs.push_back((NodeId(1), Input::Stop));
-    cluster.settle();
+    cluster.begin_shutdown(NodeId(1));
     assert!(cluster.nodes[&NodeId(1)].stopped);
 }
 
 /// The offer is lost, so there is always a follower that could take over, and none does.
 #[test]
 fn a_broker_whose_offer_nobody_takes_ends_a_second_after_it_was_first_asked_to() {
-    let mut cluster = strict(3, |_| {});
-    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let leader = cluster.leader_of(RaftGroupId::CONTROLLER);
     cluster.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
     for (ms, halted) in [(500, None), (499, None), (1, Some(Halt::Stopped))] {
-        cluster.inputs.push_back((leader, Input::Stop));
-        cluster.settle();
+        cluster.begin_shutdown(leader);
         cluster.pass(Duration::from_millis(ms));
         cluster.inputs.push_back((leader, Input::Wake));
         cluster.settle();
@@ -86,21 +73,21 @@ fn a_broker_whose_offer_nobody_takes_ends_a_second_after_it_was_first_asked_to()
 
 #[test]
 fn a_leader_makes_its_offer_in_the_step_in_which_it_is_asked_to_end() {
-    let mut cluster = strict(3, |_| {});
-    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let leader = cluster.leader_of(RaftGroupId::CONTROLLER);
     let offers = |effect: &Effect| match effect {
         Effect::Send { envelope, .. } => envelope.messages.iter().any(|it| it.raft.kind == MessageKind::TimeoutNow),
         _ => false,
     };
-    assert!(step(&mut cluster, leader, Input::Stop).effects.iter().any(offers));
+    assert!(cluster.effects_of(leader, Input::Stop).effects.iter().any(offers));
 }
 
 #[test]
 fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_not() {
-    let mut running = strict(3, |_| {});
-    let [follower, _] = others(serves(&running, RaftGroupId::CONTROLLER));
+    let mut running = TestCluster::strict(3, |_| {});
+    let [follower, _] = others(running.leader_of(RaftGroupId::CONTROLLER));
     let mut forming = TestCluster::empty(3);
-    forming.start(follower, MemoryDisk::default(), 1);
+    forming.start_empty(follower);
     forming.settle();
     for cluster in [&mut running, &mut forming] {
         // All its timers are due.
@@ -108,10 +95,10 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
         let mut inputs = VecDeque::from([Input::Stop]);
         let mut effects = Vec::new();
         while !effects.iter().any(|effect| matches!(effect, Effect::Halt(_))) {
-            effects = step(cluster, follower, inputs.pop_front().expect("it waits only for its disk")).effects;
+            effects = cluster.effects_of(follower, inputs.pop_front().expect("it waits only for its disk")).effects;
             for effect in &effects {
                 if let Effect::Disk { op, command } = effect {
-                    let result = cluster.nodes.get_mut(&follower).unwrap().disk.run(command);
+                    let result = cluster.disk(follower).run(command);
                     inputs.push_back(Input::DiskDone { op: *op, result });
                 }
             }
@@ -119,7 +106,7 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
         assert!(matches!(effects.last(), Some(Effect::Halt(Halt::Stopped))), "{effects:?}");
         cluster.now.wall.0 += 3 * 3_600_000;
         for input in [Input::Wake, Input::Stop] {
-            let out = step(cluster, follower, input);
+            let out = cluster.effects_of(follower, input);
             assert!(out.effects.is_empty() && out.events.is_empty(), "{out:?}");
         }
     }
@@ -128,11 +115,11 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
 /// Whoever restarts it must not take it for an orderly end.
 #[test]
 fn a_broker_that_cannot_go_on_while_it_hands_over_ends_for_that_reason() {
-    let mut cluster = strict(3, |_| {});
-    let stopping = serves(&cluster, RaftGroupId::CONTROLLER);
-    let groups = ["t", "u"].map(|name| (name, topic(&mut cluster, name, 3)));
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let stopping = cluster.leader_of(RaftGroupId::CONTROLLER);
+    let groups = ["t", "u"].map(|name| (name, cluster.create_partition(name, 3)));
     cluster.ready();
-    let mut leaders = groups.into_iter().map(|(name, group)| (name, serves(&cluster, group)));
+    let mut leaders = groups.into_iter().map(|(name, group)| (name, cluster.leader_of(group)));
     let (name, leader) = leaders.find(|(_, leader)| *leader != stopping).expect("they are spread");
     cluster.hides_digests = true;
     cluster.spoils = |envelope| {

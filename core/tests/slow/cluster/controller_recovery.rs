@@ -3,28 +3,17 @@
 use tidelog_broker::halt::Halt;
 use tidelog_broker::membership::{ControllerRecovery, NodeRole};
 use tidelog_protocol::id::NodeId;
-use tidelog_protocol::kafka::ResponseBody;
-use tidelog_protocol::kafka::messages::InitProducerIdRequest;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::members::{UNREGISTER, founded, recover};
+use crate::support::members::{UNREGISTER, recover};
 use crate::support::test_cluster::TestCluster;
-
-fn producer_id(cluster: &mut TestCluster, node: NodeId) -> i64 {
-    let request = InitProducerIdRequest { transaction_timeout_ms: 1_000, ..InitProducerIdRequest::default() };
-    match cluster.request(node, 2, request) {
-        ResponseBody::InitProducerId(response) if response.error_code == 0 => response.producer_id,
-        other => panic!("unexpected response: {other:?}"),
-    }
-}
 
 #[test]
 fn survivor_keeps_the_records_and_reuses_no_producer_id() {
     let controller = |settings: &mut tidelog_broker::broker::Settings| settings.membership.role = NodeRole::Controller;
     let broker = |settings: &mut tidelog_broker::broker::Settings| settings.membership.role = NodeRole::Broker;
-    let mut cluster = founded(3, |cluster| controller(&mut cluster.settings));
+    let mut cluster = TestCluster::with(3, |cluster| controller(&mut cluster.settings));
     (4..=6).for_each(|id| cluster.start_joiner(id, None, broker));
     cluster.ready();
     assert_eq!(cluster.create_topic("kept", 1, 3), 0);
@@ -32,7 +21,7 @@ fn survivor_keeps_the_records_and_reuses_no_producer_id() {
     cluster.pass(Duration::from_secs(1));
     let survivor = cluster.stop(NodeId(3));
     cluster.controller_leader();
-    let lost_id = producer_id(&mut cluster, NodeId(4));
+    let lost_id = cluster.new_producer_id(NodeId(4));
     let brokers: Vec<_> = (4..=6).map(|id| (id, cluster.stop(NodeId(id)))).collect();
     cluster.nodes.clear();
 
@@ -51,7 +40,7 @@ fn survivor_keeps_the_records_and_reuses_no_producer_id() {
     cluster.ready();
     assert_eq!(cluster.running_voters(), [3]);
     assert_eq!(cluster.append("kept", "b"), 1);
-    assert!(producer_id(&mut cluster, NodeId(5)) > lost_id);
+    assert!(cluster.new_producer_id(NodeId(5)) > lost_id);
     for id in [1, 2] {
         assert_eq!(cluster.unregister(id, UNREGISTER), Ok(()));
     }
@@ -63,7 +52,7 @@ fn survivor_keeps_the_records_and_reuses_no_producer_id() {
 
 #[test]
 fn learner_can_be_the_survivor_and_the_recovery_can_be_repeated() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4]);
     assert_eq!(cluster.create_topic("t", 1, 4), 0);
     cluster.pass(Duration::from_secs(1));
@@ -81,7 +70,7 @@ fn learner_can_be_the_survivor_and_the_recovery_can_be_repeated() {
 #[test]
 fn recovery_raises_the_feature_level_so_that_the_lost_voters_can_be_replaced() {
     let older = FeatureLevel(FeatureLevel::SCALING.0 - 1);
-    let mut cluster = founded(3, |cluster| cluster.newest = [1, 2, 3].map(|id| (NodeId(id), older)).into());
+    let mut cluster = TestCluster::with(3, |cluster| cluster.newest = [1, 2, 3].map(|id| (NodeId(id), older)).into());
     let survivor = cluster.stop(NodeId(3));
     cluster.nodes.clear();
     cluster.newest.clear();
@@ -93,7 +82,7 @@ fn recovery_raises_the_feature_level_so_that_the_lost_voters_can_be_replaced() {
 
 #[test]
 fn recovery_on_two_nodes_halts_one_and_can_be_repeated_on_the_other() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4]);
     cluster.pass(Duration::from_secs(1));
     let [second, third, observer] = [2, 3, 4].map(|id| cluster.stop(NodeId(id)));
@@ -123,7 +112,7 @@ fn separate_controller_is_not_listed_as_a_broker_if_the_recovery_lost_its_role()
     let mut cluster = TestCluster::empty(3);
     controller(&mut cluster.settings);
     cluster.loses = |from, _, envelope| from == NodeId(2) && !envelope.commands.is_empty();
-    (1..=3).for_each(|id| cluster.start(NodeId(id), MemoryDisk::default(), 1));
+    (1..=3).for_each(|id| cluster.start_empty(NodeId(id)));
     cluster.settle();
     cluster.pass(Duration::from_secs(3));
     let survivor = cluster.stop(NodeId(3));
@@ -147,7 +136,7 @@ fn separate_controller_is_not_listed_as_a_broker_if_the_recovery_lost_its_role()
 
 #[test]
 fn former_voters_elect_no_leader_while_they_wait_for_the_recovered_snapshot() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.pass(Duration::from_secs(1));
     let [first, second, third] = [1, 2, 3].map(|id| cluster.stop(NodeId(id)));
     cluster.nodes.clear();

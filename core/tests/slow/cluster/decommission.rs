@@ -5,7 +5,7 @@ use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
-use crate::support::members::{CANCEL, DECOMMISSION, UNREGISTER, assert_refused, founded};
+use crate::support::members::{CANCEL, DECOMMISSION, UNREGISTER, assert_refused};
 use crate::support::test_cluster::{TestCluster, TestNode};
 
 /// Restarts a removed node on its disk, and asserts that it halts with the reason.
@@ -20,7 +20,7 @@ fn assert_cannot_return(cluster: &mut TestCluster, id: u32, stopped: TestNode) {
 
 #[test]
 fn voter_is_replaced_before_it_is_removed() {
-    let mut cluster = founded(3, |cluster| cluster.strict = true);
+    let mut cluster = TestCluster::with(3, |cluster| cluster.strict = true);
     cluster.join([4]);
     let leader = cluster.controller_leader().0;
     let stopped = cluster.decommission(leader);
@@ -32,7 +32,7 @@ fn voter_is_replaced_before_it_is_removed() {
 
 #[test]
 fn cluster_shrinks_to_one_node_that_did_not_found_it() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4]);
     for id in 1..=3 {
         cluster.decommission(id);
@@ -47,7 +47,7 @@ fn cluster_shrinks_to_one_node_that_did_not_found_it() {
 
 #[test]
 fn lost_node_is_removed_and_its_id_can_join_again_with_an_empty_disk() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4]);
     let stopped = cluster.stop(NodeId(2));
     cluster.controller_leader();
@@ -64,7 +64,7 @@ fn lost_node_is_removed_and_its_id_can_join_again_with_an_empty_disk() {
 
 #[test]
 fn removal_that_would_lose_replicas_is_refused() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     assert_eq!(cluster.create_topic("orders", 1, 3), 0);
     assert_refused(cluster.unregister(1, DECOMMISSION), ErrorCode::InvalidReplicationFactor, "topic orders");
     assert_refused(cluster.unregister(1, UNREGISTER), ErrorCode::InvalidRequest, "still has 1 replica");
@@ -75,7 +75,7 @@ fn removal_that_would_lose_replicas_is_refused() {
 
 #[test]
 fn draining_broker_gets_no_replicas_until_its_decommission_is_cancelled() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     assert_eq!(cluster.create_topic("t", 1, 3), 0);
     cluster.join([4]);
     // The only target is down, so the replica cannot move.

@@ -4,7 +4,6 @@ use tidelog_broker::effect::Input;
 use tidelog_protocol::id::{NodeId, RaftGroupId, Term};
 use tidelog_protocol::time::Duration;
 
-use crate::support::test_cluster;
 use crate::support::test_cluster::TestCluster;
 
 /// Less than any replica waits for a leader it does not take for lost: eight ticks, and a heartbeat ago.
@@ -13,7 +12,6 @@ const SOON: Duration = Duration::from_millis(90);
 /// Three brokers with a topic of six partitions.
 fn three() -> TestCluster {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("orders", 6, 3), &[]), 0);
     cluster.ready();
@@ -24,13 +22,9 @@ fn three() -> TestCluster {
 
 /// The leader that serves each group, and its term.
 fn leaders(cluster: &TestCluster) -> Vec<(RaftGroupId, NodeId, Term)> {
-    let of = |(node, test_node): (&NodeId, &test_cluster::TestNode)| {
-        let serving = test_node.broker.status().groups.into_iter().filter(|group| group.serving);
-        serving.map(|group| (group.group, *node, group.term)).collect::<Vec<_>>()
-    };
-    let mut all: Vec<_> = cluster.nodes.iter().flat_map(of).collect();
-    all.sort();
-    all
+    let mut leaders = cluster.leaders();
+    leaders.sort();
+    leaders
 }
 
 /// A broker that leads more than one group.
@@ -41,8 +35,7 @@ fn busy(cluster: &TestCluster) -> NodeId {
 }
 
 fn lose(cluster: &mut TestCluster, node: NodeId) {
-    let others: Vec<NodeId> = cluster.nodes.keys().copied().filter(|other| *other != node).collect();
-    cluster.inputs.extend(others.into_iter().map(|other| (other, Input::Lost { node })));
+    cluster.lose(node);
     cluster.settle();
 }
 

@@ -3,16 +3,14 @@
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::halt::Halt;
-use tidelog_protocol::id::{ConnId, FileKind, NodeId};
-use tidelog_protocol::kafka::messages::{
-    ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FeatureUpdateKey, UpdateFeaturesRequest,
-};
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::id::{ConnId, FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::{ApiVersionsRequest, FeatureUpdateKey, UpdateFeaturesRequest};
 use tidelog_protocol::level::{FEATURE, FeatureLevel};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
 use crate::support::peers::others;
+use crate::support::requests::{body_of, error_of};
 use crate::support::test_cluster::TestCluster;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -21,11 +19,7 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 fn new_cluster(newest: [FeatureLevel; 3]) -> TestCluster {
     let mut cluster = TestCluster::empty(3);
     cluster.newest.extend(NODES.into_iter().zip(newest));
-    for node in NODES {
-        cluster.start(node, MemoryDisk::default(), 1);
-    }
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     cluster
 }
 
@@ -35,13 +29,6 @@ fn connect(cluster: &mut TestCluster, at: NodeId) -> ConnId {
     cluster.open(at, cluster.now.mono.0)
 }
 
-fn controller(cluster: &TestCluster) -> NodeId {
-    let leads = |node: &NodeId| {
-        cluster.nodes[node].broker.status().groups.iter().any(|group| group.group.0 == 0 && group.serving)
-    };
-    NODES.into_iter().filter(|node| cluster.nodes.contains_key(node)).find(leads).expect("there is a controller")
-}
-
 /// Asks the controller to raise the level; the error, and what it says.
 fn upgrade(cluster: &mut TestCluster) -> (ErrorCode, String) {
     raise(cluster, 1, false)
@@ -49,30 +36,24 @@ fn upgrade(cluster: &mut TestCluster) -> (ErrorCode, String) {
 
 /// The same to this level, or whether it would.
 fn raise(cluster: &mut TestCluster, max_version_level: i16, validate_only: bool) -> (ErrorCode, String) {
-    let at = controller(cluster);
+    let at = cluster.leader_of(RaftGroupId::CONTROLLER);
     let update = FeatureUpdateKey { feature: FEATURE.into(), max_version_level, ..FeatureUpdateKey::default() };
     let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only };
     let conn = connect(cluster, at);
-    let ResponseBody::UpdateFeatures(response) = cluster.ask(at, conn, 2, request) else { panic!("another answer") };
-    let error = ErrorCode::from_code(response.error_code).expect("a known code");
+    let response = body_of!(UpdateFeatures, cluster.ask(at, conn, 2, request));
+    let error = error_of(response.error_code);
     (error, response.error_message.unwrap_or_default())
 }
 
 /// The level in force, as a broker tells its clients.
 fn level(cluster: &mut TestCluster, at: NodeId, conn: ConnId) -> i16 {
-    let ResponseBody::ApiVersions(response) = cluster.ask(at, conn, 4, ApiVersionsRequest::default()) else {
-        panic!("another answer")
-    };
+    let response = body_of!(ApiVersions, cluster.ask(at, conn, 4, ApiVersionsRequest::default()));
     response.finalized_features.iter().find(|it| it.name == FEATURE).map_or(0, |it| it.max_version_level)
 }
 
 fn create(cluster: &mut TestCluster, at: NodeId, name: &str) {
-    let topic =
-        CreatableTopic { name: name.into(), num_partitions: 2, replication_factor: 3, ..CreatableTopic::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
     let conn = connect(cluster, at);
-    let ResponseBody::CreateTopics(response) = cluster.ask(at, conn, 7, request) else { panic!("another answer") };
-    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    assert_eq!(cluster.create(at, conn, (name, 2, 3), &[]), 0);
 }
 
 fn digests(cluster: &TestCluster) -> Vec<u64> {
@@ -140,7 +121,8 @@ fn the_level_is_not_raised_while_a_broker_is_away() {
     for node in NODES {
         replace(&mut cluster, node, FeatureLevel(1));
     }
-    let away = NODES.into_iter().find(|node| *node != controller(&cluster)).expect("there are three");
+    let away =
+        NODES.into_iter().find(|node| *node != cluster.leader_of(RaftGroupId::CONTROLLER)).expect("there are three");
     let test_node = cluster.stop(away);
     cluster.lose(away);
     cluster.pass(Duration::from_secs(1));
@@ -181,7 +163,7 @@ fn the_level_is_not_raised_while_a_broker_is_away_that_was_lost_during_a_recover
         cluster.restart(node);
         cluster.ready();
     }
-    let away = controller(&cluster);
+    let away = cluster.leader_of(RaftGroupId::CONTROLLER);
     let [slow, other] = others(away);
     cluster.slow = |command| matches!(command, DiskCommand::Read { file, .. } if file.kind() == FileKind::Journal);
     cluster.restart(slow);
@@ -191,7 +173,7 @@ fn the_level_is_not_raised_while_a_broker_is_away_that_was_lost_during_a_recover
     cluster.settle();
     cluster.release_disk_commands();
     cluster.ready();
-    while controller(&cluster) != slow {
+    while cluster.leader_of(RaftGroupId::CONTROLLER) != slow {
         cluster.restart(other);
         cluster.ready();
     }

@@ -5,7 +5,6 @@ use tidelog_protocol::kafka::messages::PartitionData;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::time::Duration;
 
-use crate::support::members::founded;
 use crate::support::peers::{broken_link, others};
 use crate::support::requests::{batch, fetch, produce};
 use crate::support::test_cluster::TestCluster;
@@ -18,7 +17,7 @@ fn rack_of(node: NodeId) -> &'static str {
 
 /// Returns a cluster whose topic `t` has one record, its leader and a follower.
 fn with_racks(follower_fetching: bool) -> (TestCluster, NodeId, NodeId) {
-    let mut cluster = founded(3, |cluster| {
+    let mut cluster = TestCluster::with(3, |cluster| {
         cluster.racks = (1..).map(NodeId).zip(RACKS).collect();
         cluster.settings.follower_fetching = follower_fetching;
     });

@@ -13,24 +13,17 @@ use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::test_cluster::TestCluster;
+use crate::support::test_cluster::{ONE, THREE, TWO, TestCluster};
 
-const ONE: NodeId = NodeId(1);
-const TWO: NodeId = NodeId(2);
-const THREE: NodeId = NodeId(3);
 const NODES: [NodeId; 3] = [ONE, TWO, THREE];
 
 fn membership(cluster: &TestCluster, node: NodeId) -> Membership {
     cluster.nodes[&node].broker.status().membership
 }
 
-fn waiting_for(cluster: &TestCluster, node: NodeId) -> String {
-    cluster.nodes[&node].broker.status().waiting_for
-}
-
 /// Starts a broker with an empty disk.
 fn start(cluster: &mut TestCluster, node: NodeId) {
-    cluster.start(node, MemoryDisk::default(), 1);
+    cluster.start_empty(node);
     cluster.settle();
 }
 
@@ -45,10 +38,6 @@ fn wipe(cluster: &mut TestCluster, node: NodeId) {
     cluster.nodes.remove(&node);
     cluster.directories.insert(node, DirectoryId([100 + node.0 as u8; 16]));
     start(cluster, node);
-}
-
-fn formation_files(disk: &MemoryDisk) -> Vec<FileId> {
-    disk.files.keys().copied().filter(|file| file.kind() == FileKind::Formation).collect()
 }
 
 fn halted(cluster: &TestCluster, node: NodeId) -> Option<&Halt> {
@@ -84,8 +73,8 @@ fn who_waits_says_for_whom() {
     start(&mut cluster, ONE);
     start(&mut cluster, TWO);
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(waiting_for(&cluster, ONE), "broker 3 to form the cluster");
-    assert_eq!(waiting_for(&cluster, TWO), "broker 1 to form the cluster");
+    assert_eq!(cluster.waiting_for(ONE), "broker 3 to form the cluster");
+    assert_eq!(cluster.waiting_for(TWO), "broker 1 to form the cluster");
 }
 
 #[test]
@@ -101,12 +90,11 @@ fn a_single_node_is_unanimous_with_itself() {
 #[test]
 fn a_cluster_stays_what_it_is_over_restarts() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let cluster_id = cluster.cluster_id(ONE);
     for node in NODES {
         cluster.restart(node);
         assert_eq!((cluster.cluster_id(node), membership(&cluster, node)), (cluster_id, Membership::Member));
-        assert_eq!(formation_files(&cluster.nodes[&node].disk).len(), 2, "they are written by turns");
+        assert_eq!(cluster.nodes[&node].disk.files_of(FileKind::Formation).len(), 2, "they are written by turns");
     }
     cluster.ready();
 }
@@ -120,7 +108,7 @@ fn a_torn_charter_is_no_charter() {
     }
     let formed = cluster.cluster_id(ONE);
     let (founder, boots) = stop(&mut cluster, ONE);
-    let charter = formation_files(&founder)[0];
+    let charter = founder.files_of(FileKind::Formation)[0];
     for keep in [0, 1, 8, 12, 40, 511] {
         let mut cluster = TestCluster::empty(3);
         let mut disk = MemoryDisk::default();
@@ -135,7 +123,7 @@ fn a_torn_charter_is_no_charter() {
         start(&mut cluster, THREE);
         cluster.ready();
         assert_ne!(cluster.cluster_id(ONE), formed);
-        assert_eq!(formation_files(&cluster.nodes[&ONE].disk).len(), 2, "what is torn is written over");
+        assert_eq!(cluster.nodes[&ONE].disk.files_of(FileKind::Formation).len(), 2, "what is torn is written over");
     }
 }
 
@@ -146,13 +134,13 @@ fn a_torn_charter_leaves_the_pledge() {
     start(&mut cluster, ONE);
     start(&mut cluster, TWO);
     let (mut disk, boots) = stop(&mut cluster, TWO);
-    let pledge = formation_files(&disk);
+    let pledge = disk.files_of(FileKind::Formation);
     assert_eq!(pledge.len(), 2, "one, and room for the next");
     let torn = FileId::new(FileKind::Formation, boots, 900);
     disk.files.insert(torn, vec![0; 512].into());
     cluster.start(TWO, disk, boots + 1);
     cluster.settle();
-    assert_eq!(formation_files(&cluster.nodes[&TWO].disk), pledge);
+    assert_eq!(cluster.nodes[&TWO].disk.files_of(FileKind::Formation), pledge);
     start(&mut cluster, THREE);
     cluster.ready();
 }
@@ -173,7 +161,6 @@ fn a_founder_wiped_before_the_charter_founds_another_cluster() {
 #[test]
 fn a_founder_wiped_after_the_charter_observes() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let cluster_id = cluster.cluster_id(TWO);
     wipe(&mut cluster, ONE);
     cluster.pass(Duration::from_secs(5));
@@ -224,7 +211,7 @@ fn differing_lists_are_named_once_and_waited_over() {
         let about: Vec<_> = of_node.filter(|note| note.contains(&format!("broker {other} is configured"))).collect();
         assert_eq!(about.len(), 1, "{:?}", cluster.notes);
         assert!(about[0].contains("brokers 1, 2, 3") && about[0].contains("brokers 1, 2, 4"), "{about:?}");
-        assert!(waiting_for(&cluster, node).contains("the same list"), "{}", waiting_for(&cluster, node));
+        assert!(cluster.waiting_for(node).contains("the same list"), "{}", cluster.waiting_for(node));
     }
     // Told right, the second joins in.
     cluster.lists.remove(&TWO);
@@ -241,7 +228,7 @@ fn a_disk_is_not_started_for_another_list() {
             let mut cluster = TestCluster::empty(3);
             for node in formed.iter().copied().chain([ONE]) {
                 cluster.lists.insert(node, formed.clone());
-                cluster.start(node, MemoryDisk::default(), 1);
+                cluster.start_empty(node);
             }
             cluster.settle();
             cluster.ready();
@@ -263,7 +250,7 @@ fn a_broker_that_is_not_listed_joins() {
     let mut cluster = TestCluster::empty(3);
     start(&mut cluster, NodeId(4));
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(waiting_for(&cluster, NodeId(4)), "brokers 1, 2, 3 to form the cluster");
+    assert_eq!(cluster.waiting_for(NodeId(4)), "brokers 1, 2, 3 to form the cluster");
     for node in NODES {
         start(&mut cluster, node);
     }
@@ -276,9 +263,8 @@ fn a_broker_that_is_not_listed_joins() {
 #[test]
 fn data_without_a_charter_is_refused() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let (mut disk, boots) = stop(&mut cluster, ONE);
-    for file in formation_files(&disk) {
+    for file in disk.files_of(FileKind::Formation) {
         disk.files.remove(&file);
     }
     cluster.start(ONE, disk, boots + 1);
@@ -289,7 +275,6 @@ fn data_without_a_charter_is_refused() {
 #[test]
 fn a_charter_copied_to_another_directory_is_refused() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     let (disk, boots) = stop(&mut cluster, ONE);
     cluster.directories.insert(ONE, DirectoryId([55; 16]));
     cluster.start(ONE, disk, boots + 1);

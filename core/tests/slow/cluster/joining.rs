@@ -14,20 +14,15 @@ use tidelog_protocol::level::{FEATURE, FeatureLevel};
 use tidelog_protocol::security::ANONYMOUS;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::members::{DECOMMISSION, assert_refused, founded};
-use crate::support::peers::said;
-use crate::support::test_cluster::{Seen, TestCluster};
-
-const ONE: NodeId = NodeId(1);
-const TWO: NodeId = NodeId(2);
+use crate::support::members::{DECOMMISSION, assert_refused};
+use crate::support::test_cluster::{ONE, Seen, TWO, TestCluster};
 
 /// Starts node 2, and asserts that it stays outside and that its log gives the reason once.
 #[track_caller]
 fn assert_join_is_refused(cluster: &mut TestCluster, configure: impl FnOnce(&mut Settings), reason: &str) {
     cluster.start_joiner(2, None, configure);
     cluster.pass(Duration::from_secs(3));
-    assert_eq!(said(cluster, TWO, reason), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.note_count(TWO, reason), 1, "{:?}", cluster.notes);
     let status = cluster.nodes[&TWO].broker.status();
     assert!(status.waiting_for.contains(reason) && status.groups.is_empty(), "{status:?}");
     assert_eq!(cluster.member_ids(), [1]);
@@ -35,7 +30,7 @@ fn assert_join_is_refused(cluster: &mut TestCluster, configure: impl FnOnce(&mut
 
 #[test]
 fn single_node_grows_to_five_with_three_voters() {
-    let mut cluster = founded(1, |cluster| cluster.strict = true);
+    let mut cluster = TestCluster::with(1, |cluster| cluster.strict = true);
     cluster.join([2]);
     cluster.pass(Duration::from_secs(3));
     assert_eq!(cluster.running_voters(), [1], "two voters would both be needed");
@@ -44,7 +39,7 @@ fn single_node_grows_to_five_with_three_voters() {
     assert_eq!(cluster.metadata_at(NodeId(5)).brokers.len(), 5);
     assert_eq!(cluster.create_topic("wide", 1, 5), 0);
     assert_eq!(cluster.append("wide", "a"), 0);
-    assert_eq!(said(&cluster, ONE, "would found a second cluster"), 1);
+    assert_eq!(cluster.note_count(ONE, "would found a second cluster"), 1);
 
     let stopped: Vec<_> = (1..=5).map(|id| (id, cluster.stop(NodeId(id)))).collect();
     for (id, node) in stopped {
@@ -68,7 +63,8 @@ fn joining_node_never_founds_a_cluster() {
 
 #[test]
 fn host_receives_the_addresses_of_the_members() {
-    let mut cluster = founded(1, |cluster| cluster.settings.membership.peer_address = Some(PeerAddress::new("a", 1)));
+    let mut cluster =
+        TestCluster::with(1, |cluster| cluster.settings.membership.peer_address = Some(PeerAddress::new("a", 1)));
     cluster.watch = Some(|_, node, seen| match seen {
         Seen::Effect(Effect::Peers(table)) if node == TWO => {
             let members = table.members.iter().flatten();
@@ -87,7 +83,7 @@ fn host_receives_the_addresses_of_the_members() {
 #[test]
 fn member_passes_on_the_address_of_a_node_that_reaches_no_other() {
     for (level, is_passed_on) in [(FeatureLevel::SHARE_GROUPS, false), (FeatureLevel::MEMBER_GOSSIP, true)] {
-        let mut cluster = founded(3, |cluster| {
+        let mut cluster = TestCluster::with(3, |cluster| {
             cluster.settings.membership.peer_address = Some(PeerAddress::new("a", 1));
             cluster.newest.extend((1..=3).map(|id| (NodeId(id), level)));
         });
@@ -111,7 +107,7 @@ fn member_passes_on_the_address_of_a_node_that_reaches_no_other() {
 
 #[test]
 fn cluster_of_an_earlier_release_grows_after_its_upgrade() {
-    let mut cluster = founded(1, |cluster| {
+    let mut cluster = TestCluster::with(1, |cluster| {
         cluster.newest = [(ONE, FeatureLevel(8))].into();
         cluster.settings.membership.peer_address = Some(PeerAddress::new("host1", 9192));
     });
@@ -138,7 +134,7 @@ fn raise_level(cluster: &mut TestCluster) {
 
 #[test]
 fn node_that_is_removed_before_it_learns_the_feature_level_stops() {
-    let mut cluster = founded(1, |cluster| {
+    let mut cluster = TestCluster::with(1, |cluster| {
         cluster.newest = [(ONE, FeatureLevel(8))].into();
         cluster.settings.membership.peer_address = Some(PeerAddress::new("host1", 9192));
     });
@@ -164,17 +160,17 @@ fn node_that_is_removed_before_it_learns_the_feature_level_stops() {
 
 #[test]
 fn node_of_an_earlier_release_is_not_added() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.newest.insert(NodeId(4), FeatureLevel(8));
-    cluster.start(NodeId(4), MemoryDisk::default(), 1);
+    cluster.start_empty(NodeId(4));
     cluster.pass(Duration::from_secs(3));
     assert_eq!(cluster.member_ids(), [1, 2, 3]);
-    assert_eq!(said(&cluster, ONE, "dropping messages from broker 4"), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.note_count(ONE, "dropping messages from broker 4"), 1, "{:?}", cluster.notes);
 }
 
 #[test]
 fn broker_without_the_authorizer_is_refused() {
-    let mut cluster = founded(1, |cluster| {
+    let mut cluster = TestCluster::with(1, |cluster| {
         cluster.settings.security.authorizer = true;
         cluster.settings.security.super_users.insert(ANONYMOUS.to_owned());
     });
@@ -188,13 +184,13 @@ fn broker_without_the_authorizer_is_refused() {
 #[test]
 fn broker_without_a_common_listener_is_refused() {
     let endpoints = vec![Endpoint::new("INSIDE", "a", 1), Endpoint::new("OUTSIDE", "a", 2)];
-    let mut cluster = founded(1, |cluster| cluster.settings.listeners = endpoints);
+    let mut cluster = TestCluster::with(1, |cluster| cluster.settings.listeners = endpoints);
     assert_join_is_refused(&mut cluster, |settings| settings.listeners.truncate(1), "a listener named OUTSIDE");
 }
 
 #[test]
 fn known_node_id_with_an_empty_disk_waits_for_an_operator() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4]);
     cluster.stop(NodeId(4));
     cluster.directories.insert(NodeId(4), DirectoryId([44; 16]));
@@ -207,7 +203,7 @@ fn known_node_id_with_an_empty_disk_waits_for_an_operator() {
 
 #[test]
 fn new_node_that_loses_its_contacts_names_join_and_the_controller() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.stop(TWO);
     cluster.stop(NodeId(3));
     cluster.start_joiner(4, None, |_| {});
@@ -216,13 +212,13 @@ fn new_node_that_loses_its_contacts_names_join_and_the_controller() {
     });
     cluster.stop(ONE);
     cluster.pass(Duration::from_secs(5));
-    let reason = cluster.nodes[&NodeId(4)].broker.status().waiting_for;
+    let reason = cluster.waiting_for(NodeId(4));
     assert!(reason.contains("--join") && reason.contains("the controller has a leader"), "{reason}");
 }
 
 #[test]
 fn returning_broker_follows_a_leader_that_joined_while_it_was_down() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     let stopped = cluster.stop(NodeId(3));
     cluster.join(4..=6);
     cluster.wait_until("node 3 is fenced", |cluster| !cluster.members()[2].is_running);
@@ -239,7 +235,7 @@ fn returning_broker_follows_a_leader_that_joined_while_it_was_down() {
 
 #[test]
 fn joins_and_removals_are_audited() {
-    let mut cluster = founded(1, |cluster| cluster.settings.security.audit = true);
+    let mut cluster = TestCluster::with(1, |cluster| cluster.settings.security.audit = true);
     cluster.watch = Some(|_, node, seen| match seen {
         Seen::Event(Event::Audit(record)) if node == ONE => Some(format!("{:?} {}", record.api, record.detail)),
         _ => None,
@@ -253,7 +249,7 @@ fn joins_and_removals_are_audited() {
 
 #[test]
 fn separate_controllers_vote_and_brokers_hold_the_partitions() {
-    let mut cluster = founded(3, |cluster| cluster.settings.membership.role = NodeRole::Controller);
+    let mut cluster = TestCluster::with(3, |cluster| cluster.settings.membership.role = NodeRole::Controller);
     for id in 4..=6 {
         cluster.start_joiner(id, None, |settings| settings.membership.role = NodeRole::Broker);
     }
@@ -277,7 +273,7 @@ fn separate_controllers_vote_and_brokers_hold_the_partitions() {
 
 #[test]
 fn node_with_replicas_cannot_become_a_separate_controller() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     assert_eq!(cluster.create_topic("t", 1, 3), 0);
     let stopped = cluster.stop(TWO);
     cluster.start_joiner(2, Some(stopped), |settings| settings.membership.role = NodeRole::Controller);

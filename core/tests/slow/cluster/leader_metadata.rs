@@ -4,36 +4,35 @@
 use tidelog_broker::effect::Input;
 use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{NodeId, RaftGroupId, Term};
-use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};
 use tidelog_protocol::limits::STRANGE_ROUTES_MAX;
 use tidelog_protocol::time::Duration;
 
-use crate::support::peers::{blank, hear, others, serves, strict, topic};
-use crate::support::requests::batch;
+use crate::support::peers::others;
+use crate::support::requests::{batch, body_of};
 use crate::support::test_cluster::TestCluster;
 
 /// The leader of `t` and its epoch, as a broker tells its clients.
 fn told(cluster: &mut TestCluster, at: NodeId) -> Option<(NodeId, i32)> {
-    let conn = cluster.open(at, 100 + cluster.nodes[&at].next_request);
+    let conn = cluster.connect_to(at);
     let topic = MetadataRequestTopic { name: Some("t".into()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-    let ResponseBody::Metadata(response) = cluster.ask(at, conn, 9, request) else { panic!("another answer") };
+    let response = body_of!(Metadata, cluster.ask(at, conn, 9, request));
     let partition = &response.topics[0].partitions[0];
     Some((NodeId(partition.leader_id.try_into().ok()?), partition.leader_epoch))
 }
 
 fn claims(cluster: &mut TestCluster, at: NodeId, from: NodeId, leading: Vec<(RaftGroupId, Term)>) {
-    let envelope = Envelope { leading, ..blank(cluster, from, at) };
-    hear(cluster, at, from, envelope);
+    let envelope = Envelope { leading, ..cluster.empty_envelope(from, at) };
+    cluster.deliver(at, from, envelope);
 }
 
 /// Three brokers and `t` with so many replicas. Gives its group and its leader.
 fn led(replicas: i16) -> (TestCluster, RaftGroupId, NodeId) {
-    let mut cluster = strict(3, |_| {});
-    let group = topic(&mut cluster, "t", replicas);
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let group = cluster.create_partition("t", replicas);
     cluster.ready();
-    let leader = serves(&cluster, group);
+    let leader = cluster.leader_of(group);
     (cluster, group, leader)
 }
 
@@ -113,7 +112,7 @@ fn leaders_of_unknown_groups_make_room_and_those_of_known_ones_stay() {
     let strange = (0..STRANGE_ROUTES_MAX as u64).map(|nth| (RaftGroupId(1 << 40 | nth), Term(1)));
     claims(&mut cluster, at, leader, strange.collect());
     assert_eq!(told(&mut cluster, at), Some((leader, 9)));
-    assert_eq!(cluster.nodes[&at].broker.status().waiting_for, "");
+    assert_eq!(cluster.waiting_for(at), "");
     let routes = format!("{:?}", cluster.nodes[&at].broker).matches("Route {").count();
     assert!(routes < 10, "{routes} leaders are remembered");
 }
@@ -133,7 +132,7 @@ fn a_leader_that_was_taken_for_lost_is_named_again_with_its_first_append() {
 /// Creation is answered when a client can write: the leader says so a while after the topic is in the image.
 #[test]
 fn a_topic_is_created_in_the_moment_in_which_its_leader_is_known() {
-    let mut cluster = strict(3, |_| {});
+    let mut cluster = TestCluster::strict(3, |_| {});
     for (nth, at) in [NodeId(1), NodeId(2), NodeId(3)].into_iter().enumerate() {
         let name = nth.to_string();
         let topic = CreatableTopic { name, num_partitions: 1, replication_factor: 3, ..CreatableTopic::default() };
@@ -152,10 +151,10 @@ fn a_topic_is_created_in_the_moment_in_which_its_leader_is_known() {
 /// Its image may be behind that of the leader.
 #[test]
 fn a_leader_that_is_heard_of_before_its_topic_is_remembered() {
-    let mut cluster = strict(3, |_| {});
-    let [at, from] = others(serves(&cluster, RaftGroupId::CONTROLLER));
+    let mut cluster = TestCluster::strict(3, |_| {});
+    let [at, from] = others(cluster.leader_of(RaftGroupId::CONTROLLER));
     cluster.cut_off.insert(at);
-    let groups = ["t", "u"].map(|name| (topic(&mut cluster, name, 3), Term(9)));
+    let groups = ["t", "u"].map(|name| (cluster.create_partition(name, 3), Term(9)));
     claims(&mut cluster, at, from, groups.into());
     // The claimed leaderships are made up, so a status from that broker would withdraw them.
     cluster.spoils = |envelope| envelope.status = None;

@@ -6,12 +6,10 @@ use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
 use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_protocol::id::{ConnId, NodeId};
-use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{MetadataRequest, MetadataRequestTopic};
 use tidelog_protocol::time::Duration;
 
-use crate::support::peers::{serves, strict, topic};
-use crate::support::requests::batch;
+use crate::support::requests::{batch, body_of};
 use crate::support::test_cluster::TestCluster;
 
 /// Leader and first replica of each partition, as clients are told.
@@ -19,7 +17,7 @@ fn partitions(cluster: &mut TestCluster, node: NodeId) -> Vec<(i32, i32)> {
     let conn = cluster.open(node, 999);
     let topic = MetadataRequestTopic { name: Some("t".into()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-    let ResponseBody::Metadata(response) = cluster.ask(node, conn, 9, request) else { panic!("another answer") };
+    let response = body_of!(Metadata, cluster.ask(node, conn, 9, request));
     cluster.inputs.push_back((node, Input::Closed { conn: ConnId(999) }));
     let partitions = response.topics[0].partitions.iter();
     partitions.map(|partition| (partition.leader_id, partition.replica_nodes[0])).collect()
@@ -29,17 +27,9 @@ fn strayed(cluster: &mut TestCluster, node: NodeId) -> usize {
     partitions(cluster, node).into_iter().filter(|(leader, first)| leader != first).count()
 }
 
-fn asked(cluster: &TestCluster) -> u32 {
-    let of = |((_, mark), count): (&(NodeId, &'static str), &u32)| {
-        if *mark == coverage::PREFERRED_ASKED { *count } else { 0 }
-    };
-    cluster.marks.iter().map(of).sum()
-}
-
 /// A broker ends as its operator wants, and begins again.
 fn restart(cluster: &mut TestCluster, node: NodeId) {
-    cluster.inputs.push_back((node, Input::Stop));
-    cluster.settle();
+    cluster.begin_shutdown(node);
     cluster.pass(Duration::from_millis(200));
     assert!(cluster.nodes[&node].stopped, "it hands over and ends");
     cluster.restart(node);
@@ -48,7 +38,6 @@ fn restart(cluster: &mut TestCluster, node: NodeId) {
 
 fn three() -> TestCluster {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("t", 6, 3), &[]), 0);
     cluster.ready();
@@ -62,10 +51,10 @@ fn after_a_rolling_restart_every_broker_leads_its_share_again() {
         restart(&mut cluster, NodeId(node));
     }
     assert!(strayed(&mut cluster, NodeId(1)) >= 2, "the last one leads nothing");
-    let mut before = asked(&cluster);
+    let mut before = cluster.total_mark_count(coverage::PREFERRED_ASKED);
     for _ in 0..400 {
         cluster.pass(Duration::from_millis(20));
-        let now = asked(&cluster);
+        let now = cluster.total_mark_count(coverage::PREFERRED_ASKED);
         assert!(now <= before + cluster.nodes.len() as u32, "each broker asks for one group at a time");
         before = now;
     }
@@ -73,12 +62,12 @@ fn after_a_rolling_restart_every_broker_leads_its_share_again() {
     let leaders: BTreeSet<i32> = partitions(&mut cluster, NodeId(2)).into_iter().map(|(leader, _)| leader).collect();
     assert_eq!(leaders, BTreeSet::from([1, 2, 3]));
     // Nothing moves any more, and what is written is there.
-    let asked_before = asked(&cluster);
+    let asked_before = cluster.total_mark_count(coverage::PREFERRED_ASKED);
     let leader = NodeId(partitions(&mut cluster, NodeId(1))[0].0 as u32);
     let conn = cluster.open(leader, 5);
     assert_eq!(cluster.produce(leader, conn, "t", batch(None, &["x"], 1)).error_code, 0);
     cluster.pass(Duration::from_secs(10));
-    assert_eq!(asked(&cluster), asked_before);
+    assert_eq!(cluster.total_mark_count(coverage::PREFERRED_ASKED), asked_before);
 }
 
 #[test]
@@ -86,45 +75,50 @@ fn who_has_just_come_back_leads_nothing_yet() {
     let mut cluster = three();
     cluster.pass(Duration::from_secs(8));
     assert_eq!(strayed(&mut cluster, NodeId(1)), 0);
-    let before = asked(&cluster);
+    let before = cluster.total_mark_count(coverage::PREFERRED_ASKED);
     restart(&mut cluster, NodeId(2));
     assert_eq!(strayed(&mut cluster, NodeId(1)), 2, "others took over");
     // Ten longest election times are 3.2 seconds here.
     cluster.pass(Duration::from_secs(2));
-    assert_eq!((strayed(&mut cluster, NodeId(1)), asked(&cluster)), (2, before));
+    assert_eq!((strayed(&mut cluster, NodeId(1)), cluster.total_mark_count(coverage::PREFERRED_ASKED)), (2, before));
     // It is away again, and is not asked while it is.
     let node = cluster.nodes.remove(&NodeId(2)).expect("it lives");
     cluster.pass(Duration::from_secs(8));
-    assert_eq!(asked(&cluster), before);
+    assert_eq!(cluster.total_mark_count(coverage::PREFERRED_ASKED), before);
     cluster.start(NodeId(2), node.disk, node.boots + 1);
     cluster.settle();
     cluster.pass(Duration::from_secs(2));
-    assert_eq!(asked(&cluster), before);
+    assert_eq!(cluster.total_mark_count(coverage::PREFERRED_ASKED), before);
     cluster.pass(Duration::from_secs(3));
-    assert_eq!((strayed(&mut cluster, NodeId(1)), asked(&cluster)), (0, before + 2));
+    assert_eq!(
+        (strayed(&mut cluster, NodeId(1)), cluster.total_mark_count(coverage::PREFERRED_ASKED)),
+        (0, before + 2)
+    );
 }
 
 /// The first replica of the one partition has just come back, and no offer to lead will reach it. Gives who leads in its stead.
 fn deaf_to_offers() -> (TestCluster, NodeId) {
     // Ten longest election times are a second.
-    let mut cluster = strict(3, |cluster| {
+    let mut cluster = TestCluster::strict(3, |cluster| {
         let settings = &mut cluster.settings;
         (settings.heartbeat_ticks, settings.election_ticks_min, settings.election_ticks_max) = (1, 3, 5);
     });
-    let group = topic(&mut cluster, "t", 3);
+    let group = cluster.create_partition("t", 3);
     cluster.ready();
-    let first = serves(&cluster, group);
+    let first = cluster.leader_of(group);
     restart(&mut cluster, first);
     cluster.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
-    let leader = serves(&cluster, group);
+    let leader = cluster.leader_of(group);
     assert_ne!(leader, first);
     (cluster, leader)
 }
 
 /// Lets time pass until a first replica is asked to lead, and gives how many milliseconds that took.
 fn until_asked(cluster: &mut TestCluster) -> u64 {
-    let (before, since) = (asked(cluster), cluster.now.mono);
-    while asked(cluster) == before && cluster.now.mono.since(since) < Duration::from_secs(4) {
+    let (before, since) = (cluster.total_mark_count(coverage::PREFERRED_ASKED), cluster.now.mono);
+    while cluster.total_mark_count(coverage::PREFERRED_ASKED) == before
+        && cluster.now.mono.since(since) < Duration::from_secs(4)
+    {
         cluster.pass(cluster.settings.tick);
     }
     cluster.now.mono.since(since).as_millis()
@@ -153,7 +147,7 @@ fn who_was_silent_meanwhile_waits_from_when_it_is_heard_again() {
 
 #[test]
 fn a_broker_offers_one_partition_at_a_time_and_each_in_the_end() {
-    let mut cluster = strict(2, |_| {});
+    let mut cluster = TestCluster::strict(2, |_| {});
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("t", 4, 2), &[]), 0);
     cluster.ready();

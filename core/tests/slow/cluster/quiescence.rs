@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_broker::effect::Effect;
 use tidelog_protocol::id::{NodeId, RaftGroupId, Term};
-use tidelog_protocol::kafka::messages::{CreatableTopic, CreateTopicsRequest};
 use tidelog_protocol::time::Duration;
 
 use crate::support::test_cluster;
@@ -13,27 +12,15 @@ use crate::support::test_cluster::TestCluster;
 /// Three brokers with twelve idle partitions of three replicas.
 fn idle() -> TestCluster {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(NodeId(1), 1);
-    let topic =
-        CreatableTopic { name: "idle".into(), num_partitions: 12, replication_factor: 3, ..CreatableTopic::default() };
-    cluster.ask(
-        NodeId(1),
-        conn,
-        7,
-        CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..CreateTopicsRequest::default() },
-    );
+    assert_eq!(cluster.create(NodeId(1), conn, ("idle", 12, 3), &[]), 0);
     cluster.pass(Duration::from_secs(5));
     cluster
 }
 
 /// The leader of each group, as the brokers that run say it of themselves.
 fn leaders(cluster: &TestCluster) -> BTreeMap<RaftGroupId, NodeId> {
-    let led = |(node, test_node): (&NodeId, &test_cluster::TestNode)| {
-        let serving = test_node.broker.status().groups.into_iter().filter(|group| group.serving);
-        serving.map(|group| (group.group, *node)).collect::<Vec<_>>()
-    };
-    cluster.nodes.iter().flat_map(led).collect()
+    cluster.leaders().into_iter().map(|(group, node, _)| (group, node)).collect()
 }
 
 #[test]
@@ -87,7 +74,6 @@ fn a_leader_that_speaks_but_lists_nothing_is_missed() {
 #[test]
 fn brokers_without_a_common_quiescent_group_exchange_only_their_status() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     cluster.pass(Duration::from_secs(5));
     let leader = leaders(&cluster)[&RaftGroupId::CONTROLLER];
     cluster.watch = Some(|_, node, seen| match seen {

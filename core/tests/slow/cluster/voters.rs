@@ -4,12 +4,13 @@ use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
-use crate::support::members::{assert_refused, founded};
+use crate::support::members::assert_refused;
+use crate::support::test_cluster::TestCluster;
 
 #[test]
 fn founders_keep_their_votes() {
     for founders in [2, 4] {
-        let mut cluster = founded(founders, |_| {});
+        let mut cluster = TestCluster::with(founders, |_| {});
         cluster.pass(Duration::from_secs(3));
         assert_eq!(cluster.running_voters(), (1..=founders).collect::<Vec<_>>());
     }
@@ -17,7 +18,7 @@ fn founders_keep_their_votes() {
 
 #[test]
 fn setting_raises_the_number_of_voters() {
-    let mut cluster = founded(3, |cluster| cluster.settings.membership.voters = Some(5));
+    let mut cluster = TestCluster::with(3, |cluster| cluster.settings.membership.voters = Some(5));
     cluster.join(4..=6);
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]);
 }
@@ -25,14 +26,15 @@ fn setting_raises_the_number_of_voters() {
 #[test]
 fn voters_are_spread_over_racks() {
     let racks = (1..).map(NodeId).zip(["a", "a", "a", "b", "c"]).collect();
-    let mut cluster = founded(3, |cluster| cluster.racks = racks);
+    let mut cluster = TestCluster::with(3, |cluster| cluster.racks = racks);
     cluster.join([4, 5]);
     cluster.wait_until("each rack has a voter", |cluster| matches!(cluster.running_voters()[..], [_, 4, 5]));
 }
 
 #[test]
 fn voter_is_replaced_only_after_the_timeout() {
-    let mut cluster = founded(3, |cluster| cluster.settings.membership.voter_timeout = Duration::from_secs(20));
+    let mut cluster =
+        TestCluster::with(3, |cluster| cluster.settings.membership.voter_timeout = Duration::from_secs(20));
     cluster.join([4]);
     let stopped = cluster.stop(NodeId(3));
     cluster.pass(Duration::from_secs(15));
@@ -48,7 +50,7 @@ fn voter_is_replaced_only_after_the_timeout() {
 
 #[test]
 fn promotion_and_demotion_set_the_wanted_number() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4, 5]);
     assert_eq!(cluster.promote(5), Ok(()));
     cluster.pass(Duration::from_secs(3));
@@ -68,7 +70,7 @@ fn promotion_and_demotion_set_the_wanted_number() {
 
 #[test]
 fn change_that_would_leave_no_running_majority_is_refused() {
-    let mut cluster = founded(3, |_| {});
+    let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4, 5]);
     cluster.stop(NodeId(3));
     cluster.stop(NodeId(4));
@@ -82,7 +84,7 @@ fn change_that_would_leave_no_running_majority_is_refused() {
 #[test]
 fn change_that_depends_on_a_crashed_node_is_refused_before_that_is_fenced() {
     for is_disconnected in [true, false] {
-        let mut cluster = founded(3, |_| {});
+        let mut cluster = TestCluster::with(3, |_| {});
         let leader = cluster.controller_leader().0;
         let crashed = leader % 3 + 1;
         let other = crashed % 3 + 1;

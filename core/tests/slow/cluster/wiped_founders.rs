@@ -5,15 +5,12 @@ use tidelog_broker::membership::PeerAddress;
 use tidelog_protocol::id::{DirectoryId, FileId, NodeId};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::members::founded;
-use crate::support::test_cluster::TestCluster;
-
-const ONE: NodeId = NodeId(1);
+use crate::support::test_cluster::{ONE, TestCluster};
 
 /// Returns a cluster of so many founders with peer ports, which two more nodes have joined.
 fn grown(founders: u32) -> TestCluster {
-    let mut cluster = founded(founders, |it| it.settings.membership.peer_address = Some(PeerAddress::new("a", 1)));
+    let mut cluster =
+        TestCluster::with(founders, |it| it.settings.membership.peer_address = Some(PeerAddress::new("a", 1)));
     cluster.join([founders + 1, founders + 2]);
     cluster.wait_until("there are three voters", |cluster| cluster.running_voters().len() == 3);
     cluster
@@ -27,13 +24,9 @@ fn wipe(cluster: &mut TestCluster, founders: u32) {
     }
     for id in 1..=founders {
         cluster.directories.insert(NodeId(id), DirectoryId([100 + id as u8; 16]));
-        cluster.start(NodeId(id), MemoryDisk::default(), 1);
+        cluster.start_empty(NodeId(id));
     }
     cluster.settle();
-}
-
-fn waits_for(cluster: &TestCluster, node: NodeId) -> String {
-    cluster.nodes[&node].broker.status().waiting_for
 }
 
 /// Returns a grown cluster whose wiped founder was cut off, and has founded another one with a topic.
@@ -41,7 +34,7 @@ fn with_second_cluster() -> TestCluster {
     let mut cluster = grown(1);
     cluster.cut_off.insert(ONE);
     wipe(&mut cluster, 1);
-    cluster.wait_until("the founder is ready", |cluster| waits_for(cluster, ONE).is_empty());
+    cluster.wait_until("the founder is ready", |cluster| cluster.waiting_for(ONE).is_empty());
     let conn = cluster.connect_to(ONE);
     assert_eq!(cluster.create(ONE, conn, ("second", 1, 1), &[]), 0);
     cluster.cut_off.clear();
@@ -67,13 +60,13 @@ fn wiped_founder_awaits_admission() {
 #[test]
 fn founder_that_is_called_late_stops_serving_also_after_a_restart() {
     let mut cluster = with_second_cluster();
-    assert!(waits_for(&cluster, ONE).contains("has founded a second cluster"), "{}", waits_for(&cluster, ONE));
+    assert!(cluster.waiting_for(ONE).contains("has founded a second cluster"), "{}", cluster.waiting_for(ONE));
     cluster.restart(ONE);
     for _ in 0..50 {
-        assert_ne!(waits_for(&cluster, ONE), "");
+        assert_ne!(cluster.waiting_for(ONE), "");
         cluster.pass(Duration::from_millis(100));
     }
-    assert!(waits_for(&cluster, ONE).contains("has founded a second cluster"));
+    assert!(cluster.waiting_for(ONE).contains("has founded a second cluster"));
 }
 
 #[test]
@@ -96,7 +89,7 @@ fn founders_that_are_wiped_together_do_not_serve() {
     wipe(&mut cluster, 3);
     cluster.pass(Duration::from_secs(5));
     for id in 1..=3 {
-        assert_ne!(waits_for(&cluster, NodeId(id)), "", "node {id}");
+        assert_ne!(cluster.waiting_for(NodeId(id)), "", "node {id}");
     }
 }
 
@@ -108,5 +101,5 @@ fn late_call_does_not_stop_a_cluster_of_several_founders() {
     cluster.pass(Duration::from_secs(5));
     cluster.cut_off.clear();
     cluster.pass(Duration::from_secs(2));
-    assert_eq!(waits_for(&cluster, ONE), "");
+    assert_eq!(cluster.waiting_for(ONE), "");
 }

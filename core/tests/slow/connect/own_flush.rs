@@ -5,16 +5,15 @@ use tidelog_connect::builtin::Builtin;
 use tidelog_connect::builtin::connector::{Connector, ConnectorTask};
 use tidelog_connect::{State, TaskInput, ToTask};
 use tidelog_protocol::id::ConnId;
-use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{
-    CreatableTopic, CreateTopicsRequest, DeleteTopicsRequest, OffsetFetchRequest, OffsetFetchRequestTopic,
+    CreatableTopic, CreateTopicsRequest, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
 use tidelog_protocol::time::Duration;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, ToConnector, TopicPartition};
 
 use super::with_broker::{NODE, RECORDS, World, tasks_with};
-use crate::support::requests::{batch, produce};
+use crate::support::requests::{batch, body_of, delete_request, produce};
 
 const END: i64 = RECORDS as i64;
 
@@ -68,7 +67,7 @@ fn flushed_to(world: &mut World, offsets: [i64; 2]) {
 fn committed(world: &mut World) -> Vec<i64> {
     let topic = OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0, 1] };
     let request = OffsetFetchRequest { group_id: "connect-s".into(), topics: Some(vec![topic]), ..Default::default() };
-    let ResponseBody::OffsetFetch(response) = world.cluster.ask(NODE, ConnId(1), 5, request) else { unreachable!() };
+    let response = body_of!(OffsetFetch, world.cluster.ask(NODE, ConnId(1), 5, request));
     response.topics[0].partitions.iter().map(|partition| partition.committed_offset).collect()
 }
 
@@ -157,7 +156,7 @@ fn rebalance_proceeds_without_a_reply_and_late_offsets_do_not_count() {
 #[test]
 fn recreated_topic_is_revoked_before_its_new_records_arrive() {
     let mut world = buffering(json!({ "topics": "t" }));
-    let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() };
+    let delete = delete_request("t");
     world.cluster.send(NODE, ConnId(1), 5, &delete.into());
     let create = CreatableTopic { name: "t".into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
     let create = CreateTopicsRequest { topics: vec![create], timeout_ms: 5_000, ..Default::default() };

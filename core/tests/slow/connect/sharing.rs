@@ -3,14 +3,13 @@
 use serde_json::json;
 use tidelog_connect::{State, TaskInput, ToTask};
 use tidelog_protocol::id::ConnId;
-use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{
-    CreatableTopic, CreateTopicsRequest, DeleteTopicsRequest, OffsetFetchRequest, OffsetFetchRequestTopic,
+    CreatableTopic, CreateTopicsRequest, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
 use tidelog_protocol::time::Duration;
 
 use super::with_broker::{NODE, RECORDS, World, tasks};
-use crate::support::requests::{batch, produce};
+use crate::support::requests::{batch, body_of, delete_request, produce};
 
 #[test]
 fn others_read_on_where_a_sink_has_made_its_records_durable() {
@@ -40,7 +39,7 @@ fn what_was_done_of_a_topic_does_not_count_for_the_next_of_its_name() {
     world.start(0);
     (0..3).for_each(|_| world.write());
     assert_eq!(world.tasks[0].put.len(), 6 * RECORDS, "and most of it is to be made durable later");
-    let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() };
+    let delete = delete_request("t");
     world.cluster.send(NODE, ConnId(1), 5, &delete.into());
     let create = CreatableTopic { name: "t".into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
     let create = CreateTopicsRequest { topics: vec![create], timeout_ms: 5_000, ..Default::default() };
@@ -49,7 +48,7 @@ fn what_was_done_of_a_topic_does_not_count_for_the_next_of_its_name() {
     world.pass(Duration::from_secs(70));
     let of = OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0, 1] };
     let question = OffsetFetchRequest { group_id: "connect-s".into(), topics: Some(vec![of]), ..Default::default() };
-    let ResponseBody::OffsetFetch(told) = world.cluster.ask(NODE, ConnId(1), 5, question) else { unreachable!() };
+    let told = body_of!(OffsetFetch, world.cluster.ask(NODE, ConnId(1), 5, question));
     let stands: Vec<i64> = told.topics[0].partitions.iter().map(|one| one.committed_offset).collect();
     assert_eq!(stands, [-1, -1]);
 }

@@ -102,7 +102,6 @@ impl World {
     /// The same, with these settings.
     pub(super) fn of(more: &Json) -> Self {
         let mut cluster = TestCluster::new(1);
-        cluster.ready();
         let conn = cluster.open(NODE, 1);
         assert_eq!(cluster.create(NODE, conn, ("t", 2, 1), &[]), 0);
         let tasks = tasks(more);

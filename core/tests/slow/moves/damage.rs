@@ -8,7 +8,7 @@ use super::support::{Fixture, MANY};
 
 /// Flips a bit in the first segment of a running broker, whose scrub has already passed.
 fn flip(fixture: &mut Fixture, node: u32, at: usize) {
-    let disk = &mut fixture.cluster.nodes.get_mut(&NodeId(node)).expect("the broker is running").disk;
+    let disk = fixture.cluster.disk(NodeId(node));
     let (_, file) = disk.files.iter_mut().find(|(id, _)| id.kind() == FileKind::Segment).expect("there is a segment");
     file.flip(at);
 }
@@ -67,7 +67,7 @@ fn copy_of_a_damaged_sole_replica_backs_off_and_names_the_damage() {
         fixture.pass(1_000);
         flip(&mut fixture, 1, 500);
         if is_missing {
-            let files = &mut fixture.cluster.nodes.get_mut(&NodeId(1)).unwrap().disk.files;
+            let files = &mut fixture.cluster.disk(NodeId(1)).files;
             files.retain(|file, _| file.kind() != FileKind::Segment);
             // A running broker would halt when its next checkpoint fails to sync the file.
             fixture.cluster.restart(NodeId(1));

@@ -68,7 +68,7 @@ fn crash(fixture: &mut Fixture, harm: impl Fn(u32, &mut MemoryDisk)) {
 }
 
 fn count(fixture: &Fixture, point: &'static str) -> u32 {
-    fixture.cluster.marks.iter().filter(|((_, name), _)| *name == point).map(|(_, count)| count).sum()
+    fixture.cluster.total_mark_count(point)
 }
 
 fn has_in_files(fixture: &Fixture, node: u32, value: &str, is_set_aside: bool) -> bool {

@@ -2,12 +2,11 @@
 
 use tidelog_broker::broker::LeaderMemory;
 use tidelog_protocol::id::{Index, NodeId};
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::support::Fixture;
-use crate::support::requests::{batch, produce};
-
-const ONE: NodeId = NodeId(1);
+use crate::support::requests::{batch, body_of, produce};
+use crate::support::test_cluster::ONE;
 
 impl Fixture {
     /// Sends a record to broker 1, and does not wait for the response.
@@ -28,7 +27,7 @@ impl Fixture {
     /// Waits for the response to [`Self::send`], and returns its error code.
     fn response(&mut self) -> i16 {
         self.until("the producer has a response", |it| !it.cluster.answers.is_empty());
-        let ResponseBody::Produce(response) = self.cluster.answers.remove(0).2.body else { unreachable!() };
+        let response = body_of!(Produce, self.cluster.answers.remove(0).2.body);
         response.responses[0].partition_responses[0].error_code
     }
 

@@ -1,14 +1,13 @@
 //! Objects that are damaged at rest replace no local copy, and are reported if they were the last one.
 
 use tidelog_broker::object_store::{StoreCommand, StoreHealth};
-use tidelog_protocol::id::{NodeId, Offset};
+use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 
 use super::support::Fixture;
 use super::tiered::{ENABLE, RECORDS, with_store};
-use crate::topics::changes_under_load::delete_records;
+use crate::support::test_cluster::ONE;
 
-const ONE: NodeId = NodeId(1);
 const DROP: (&str, &str) = ("local.retention.bytes", "4000");
 
 impl Fixture {
@@ -103,11 +102,11 @@ fn unreadable_records_are_a_problem_until_they_return_or_are_deleted() {
         fixture.pass(8_000);
         let problem = fixture.problem();
         assert!(problem.contains("an object with offsets 0 to ") && problem.contains(" of t-0 "), "{problem}");
-        assert_eq!(fixture.cluster.nodes[&ONE].broker.status().waiting_for, "", "the broker stays ready");
+        assert_eq!(fixture.cluster.waiting_for(ONE), "", "the broker stays ready");
         if is_put_back {
             fixture.flip_last_bit(&name);
         } else {
-            delete_records(&mut fixture.cluster, ONE, conn, 10);
+            fixture.cluster.delete_records(ONE, conn, 10);
         }
         fixture.until("the problem ends", |it| it.problem().is_empty());
     }

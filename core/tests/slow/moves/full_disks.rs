@@ -7,7 +7,7 @@ use crate::support::disk::MemoryDisk;
 use crate::support::requests::{batch, produce};
 
 fn disk(fixture: &mut Fixture, node: u32) -> &mut MemoryDisk {
-    &mut fixture.cluster.nodes.get_mut(&NodeId(node)).expect("the broker is running").disk
+    fixture.cluster.disk(NodeId(node))
 }
 
 /// Lets no file on these brokers grow, whatever they free, and writes to `t` until a write fails.

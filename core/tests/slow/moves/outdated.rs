@@ -9,8 +9,7 @@ use tidelog_protocol::time::Duration;
 use super::recovery::{RECOVER, RESTART_EMPTY};
 use super::support::{Fixture, assert_error};
 use crate::support::disk::MemoryDisk;
-use crate::support::peers::said;
-use crate::support::requests::batch;
+use crate::support::requests::{batch, error_of};
 
 /// A data directory and its boot counter.
 type Copy = (MemoryDisk, u64);
@@ -46,23 +45,19 @@ impl Fixture {
     fn try_write(&mut self, node: u32) -> ErrorCode {
         let conn = self.cluster.connect_to(NodeId(node));
         let response = self.cluster.produce(NodeId(node), conn, "t", batch(None, &["late"], 1));
-        ErrorCode::from_code(response.error_code).unwrap()
-    }
-
-    fn waits_for(&self, node: u32) -> String {
-        self.cluster.nodes[&NodeId(node)].broker.status().waiting_for
+        error_of(response.error_code)
     }
 
     /// Asserts that a broker's log, its readiness and the description of the members name a cause and the way out.
     #[track_caller]
     fn assert_reports(&mut self, node: u32, cause: &str) {
-        self.until("the broker notices", |it| it.waits_for(node).contains(cause));
+        self.until("the broker notices", |it| it.cluster.waiting_for(NodeId(node)).contains(cause));
         self.pass(1_000);
         let described = self.cluster.members().remove(node as usize - 1).problem;
-        for text in [self.waits_for(node), described] {
+        for text in [self.cluster.waiting_for(NodeId(node)), described] {
             assert!(text.contains(cause) && text.contains(&format!("tidelog cluster admit {node}")), "{text}");
         }
-        assert!(said(&self.cluster, NodeId(node), cause) > 0);
+        assert!(self.cluster.note_count(NodeId(node), cause) > 0);
     }
 }
 
@@ -147,7 +142,7 @@ fn contradicting_logs_are_kept_and_not_served_until_one_is_stopped() {
         assert_eq!(fixture.cluster.append("t", "after the restore"), 1);
         fixture.start_on(1, one);
         fixture.assert_reports(1, "has committed other entries than the leader");
-        assert!(fixture.waits_for(1).contains("t-0"), "{}", fixture.waits_for(1));
+        assert!(fixture.cluster.waiting_for(NodeId(1)).contains("t-0"), "{}", fixture.cluster.waiting_for(NodeId(1)));
         assert_eq!(fixture.replica(1).unwrap().next_offset.0, 4);
         let leader = fixture.cluster.topic_leader("t").0;
         assert_eq!(fixture.try_write(leader), ErrorCode::NotLeaderOrFollower);
@@ -170,7 +165,9 @@ fn leader_that_lacks_committed_records_does_not_serve_in_silence() {
     fixture.cluster.topic_leader("t");
     fixture.start_on(1, one);
     let is_restored = |it: &Fixture| it.replica(2).unwrap().next_offset.0 == 4;
-    fixture.until("the records are restored or reported", |it| is_restored(it) || it.waits_for(1).contains("t-0"));
+    fixture.until("the records are restored or reported", |it| {
+        is_restored(it) || it.cluster.waiting_for(NodeId(1)).contains("t-0")
+    });
 }
 
 /// Lets two given-up brokers return together and accept a record. Returns the values that their leader sets aside.
@@ -200,7 +197,7 @@ fn write_to_given_up_brokers(is_recovered_twice: bool) -> Vec<Bytes> {
     assert_eq!(fixture.try_write(leader), ErrorCode::NotLeaderOrFollower);
     others.for_each(|(node, copy)| fixture.start_on(node, copy));
     if is_recovered_twice {
-        fixture.until("the replica is deleted", |it| said(&it.cluster, NodeId(leader), "deleting the replica") > 0);
+        fixture.until("the replica is deleted", |it| it.cluster.note_count(NodeId(leader), "deleting the replica") > 0);
     } else {
         fixture.assert_ends_on(&[4, 5, 1]);
     }
@@ -208,7 +205,10 @@ fn write_to_given_up_brokers(is_recovered_twice: bool) -> Vec<Bytes> {
     fixture.pass(1_000);
     let files = &fixture.cluster.nodes[&NodeId(leader)].disk.files;
     let (id, file) = files.iter().find(|(id, _)| id.is_set_aside()).expect("a file has the records");
-    assert_eq!(said(&fixture.cluster, NodeId(leader), &format!("accepted later, which are now in the file {id}")), 1);
+    assert_eq!(
+        fixture.cluster.note_count(NodeId(leader), &format!("accepted later, which are now in the file {id}")),
+        1
+    );
     let batches = views(file.durable.clone().into(), Check::Crc).map(Result::unwrap);
     batches.flat_map(|it| it.records().unwrap()).map(|it| it.value.unwrap()).collect()
 }
@@ -263,6 +263,6 @@ fn clone_that_runs_beside_its_original_is_reported() {
         fixture.pass(400);
     }
     assert!(is_reported(&mut fixture));
-    assert_eq!(said(&fixture.cluster, NodeId(1), "two processes run as node 3"), 1);
+    assert_eq!(fixture.cluster.note_count(NodeId(1), "two processes run as node 3"), 1);
     fixture.until("the report ends with the second process", |it| !is_reported(it));
 }

@@ -8,9 +8,8 @@ use tidelog_protocol::kafka::messages::{ElectLeadersRequest, ElectLeadersTopic};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::support::{Fixture, MANY, assert_error, freeze_image, freeze_replica};
-use crate::support::disk::MemoryDisk;
 use crate::support::members::{CANCEL, DECOMMISSION};
-use crate::support::requests::batch;
+use crate::support::requests::{batch, body_of};
 
 pub(super) const RECOVER: Election = Election::Unclean { is_dry_run: false, may_be_empty: false };
 const DRY_RUN: Election = Election::Unclean { is_dry_run: true, may_be_empty: false };
@@ -102,7 +101,7 @@ fn partition_with_two_replicas_is_recovered_after_a_disk_was_replaced() {
     let _lost = fixture.stop([2]);
     let directory = DirectoryId([102; 16]);
     fixture.cluster.directories.insert(NodeId(2), directory);
-    fixture.cluster.start(NodeId(2), MemoryDisk::default(), 1);
+    fixture.cluster.start_empty(NodeId(2));
     fixture.pass(2_000);
     fixture.client().ok(&mut fixture.cluster, Operation::Admit { node: NodeId(2), directory });
     fixture.pass(2_000);
@@ -172,7 +171,7 @@ fn assert_delayed_restart_is_rejected(fixture: &mut Fixture) {
     fixture.cluster.spoils = |_| {};
     fixture.until("the delayed request ends", |it| !it.cluster.answers.is_empty());
     let (.., response) = fixture.cluster.answers.pop().expect("it has ended");
-    let ResponseBody::ElectLeaders(response) = response.body else { unreachable!() };
+    let response = body_of!(ElectLeaders, response.body);
     let result = &response.replica_election_results[0].partition_result[0];
     assert_eq!(result.error_code, ErrorCode::ReassignmentInProgress.code(), "{result:?}");
 }
@@ -213,7 +212,7 @@ fn election_request() -> ElectLeadersRequest {
 
 #[track_caller]
 fn assert_election_result(response: ResponseBody, error: ErrorCode) {
-    let ResponseBody::ElectLeaders(response) = response else { unreachable!() };
+    let response = body_of!(ElectLeaders, response);
     let result = &response.replica_election_results[0].partition_result[0];
     assert_eq!(result.error_code, error.code(), "{result:?}");
 }

@@ -10,12 +10,9 @@ use tidelog_protocol::kafka::messages::{AbortedTransaction, PartitionData};
 
 use super::support::{Fixture, RECORD_BYTES};
 use super::tiered::{ENABLE, FETCH_WAIT, RECORDS, with_store};
-use crate::support::requests::set_config;
 use crate::support::requests::{self, batch};
-use crate::topics::changes_under_load::delete_records;
+use crate::support::test_cluster::ONE;
 use crate::transactions::support as transactions;
-
-const ONE: NodeId = NodeId(1);
 
 impl Fixture {
     fn fetch(&mut self, offset: i64, max_wait_ms: i32) -> PartitionData {
@@ -103,7 +100,7 @@ fn object_that_disappears_is_uploaded_again_before_its_segment_is_dropped() {
         fixture.cluster.store.objects.extend(remainder.map(|bytes| (name.clone(), bytes)));
         assert_eq!(fixture.alter("t", &[("local.retention.bytes", "4000")]), Ok(()));
         fixture.until_remote(1);
-        assert!(fixture.cluster.notes.iter().any(|(_, note)| note.contains(&name)), "{:?}", fixture.cluster.notes);
+        assert!(fixture.cluster.has_note(&name), "{:?}", fixture.cluster.notes);
         fixture.fill_cache();
         assert!(fixture.read().0 == fixture.written);
     }
@@ -202,7 +199,7 @@ fn sweep_deletes_whole_expired_segments_and_leaves_foreign_objects() {
     let foreign = format!("{}.bak", summaries[0]);
     fixture.cluster.store.objects.insert(foreign.clone(), Bytes::new());
     let conn = fixture.cluster.connect_to(ONE);
-    assert_eq!(delete_records(&mut fixture.cluster, ONE, conn, 7), (7, 0));
+    assert_eq!(fixture.cluster.delete_records(ONE, conn, 7), (ErrorCode::None, 7));
     fixture.pass(1_000);
     assert_eq!(fixture.names_ending_in(".summary"), summaries[2..]);
     assert_eq!(fixture.names_ending_in(".bak"), [foreign]);
@@ -217,7 +214,7 @@ fn sweep_frees_a_store_that_takes_no_more_objects() {
     let summaries = fixture.names_ending_in(".summary");
     fixture.cluster.store.is_full = true;
     let conn = fixture.cluster.connect_to(ONE);
-    assert_eq!(delete_records(&mut fixture.cluster, ONE, conn, 7), (7, 0));
+    assert_eq!(fixture.cluster.delete_records(ONE, conn, 7), (ErrorCode::None, 7));
     fixture.until("segments are deleted", |it| it.names_ending_in(".summary") == summaries[2..]);
     fixture.cluster.store.is_full = false;
     fixture.until("the start is marked", |it| it.names_ending_in("00007-0/start").len() == 1);
@@ -245,7 +242,7 @@ fn searches_by_time_cover_both_tiers_and_ignore_deleted_records() {
     }
     fixture.until_remote(1);
     for start in [0, 2, 4, 5, 7, 8] {
-        delete_records(&mut fixture.cluster, ONE, conn, start);
+        fixture.cluster.delete_records(ONE, conn, start);
         let first = |at_least: i64| (start..18).find(|offset| times[*offset as usize] >= at_least).unwrap_or(-1);
         for time in [0, 8, 55, 65, 75, 85, 95] {
             assert_eq!(fixture.list_offset(11, time, 1_000).offset, first(time), "{time} from {start}");
@@ -258,9 +255,9 @@ fn searches_by_time_cover_both_tiers_and_ignore_deleted_records() {
 #[test]
 fn remote_read_lists_a_transaction_that_was_aborted_many_segments_later() {
     let mut fixture = transactions::Fixture::new(1, with_store);
-    let conn = fixture.connect(ONE);
+    let conn = fixture.cluster.connect_to(ONE);
     for (name, value) in [ENABLE, ("local.retention.bytes", "4000")] {
-        assert_eq!(set_config(&mut fixture.cluster, (ONE, conn), (2, "t"), (name, Some(value))), Ok(()));
+        assert_eq!(fixture.cluster.set_config((ONE, conn), (2, "t"), (name, Some(value))), Ok(()));
     }
     let producer = fixture.init("a", false);
     fixture.write(producer, "t", 0, "aborted");

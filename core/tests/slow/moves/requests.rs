@@ -3,13 +3,13 @@
 use tidelog_broker::event::Event;
 use tidelog_client::{Election, Reassignment, call};
 use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
 use super::support::{Fixture, MANY, RECEIVE_RATE, RECORD_BYTES, SEND_RATE, assert_error};
-use crate::support::requests::batch;
+use crate::support::requests::{batch, body_of};
 use crate::support::test_cluster::Seen;
 
 /// A request that moves partition 0 of `t`.
@@ -30,11 +30,10 @@ fn partition_moves_to_other_brokers_while_it_is_written() {
     assert!(!fixture.until_state("copying"));
     fixture.write(5);
 
-    let ResponseBody::ListPartitionReassignments(listed) =
+    let listed = body_of!(
+        ListPartitionReassignments,
         fixture.cluster.request(NodeId(2), 0, ListPartitionReassignmentsRequest::default())
-    else {
-        panic!("Kafka's request must get Kafka's response")
-    };
+    );
     let expected = OngoingPartitionReassignment {
         partition_index: 0,
         replicas: vec![3, 4, 1, 2],
@@ -130,9 +129,7 @@ fn invalid_targets_are_rejected_and_change_nothing() {
 
     let mut request = move_request(&[1, 2]);
     request.allow_replication_factor_change = false;
-    let ResponseBody::AlterPartitionReassignments(response) = fixture.cluster.request(NodeId(1), 1, request) else {
-        unreachable!()
-    };
+    let response = body_of!(AlterPartitionReassignments, fixture.cluster.request(NodeId(1), 1, request));
     assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::InvalidReplicationFactor.code());
     assert!(!fixture.is_moving() && fixture.targets("t") == [[1]]);
 }

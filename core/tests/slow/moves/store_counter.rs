@@ -15,11 +15,9 @@ use super::support::Fixture;
 use super::tiered::{ENABLE, RECORDS, with_store};
 use crate::support::disk::MemoryDisk;
 use crate::support::members::{Refusal, assert_refused};
-use crate::topics::changes_under_load::delete_records;
+use crate::support::test_cluster::ONE;
 
 type Objects = BTreeMap<String, Bytes>;
-
-const ONE: NodeId = NodeId(1);
 
 impl Fixture {
     pub(super) fn take_over(&mut self, accepts_loss: bool) -> Result<(), Refusal> {
@@ -114,7 +112,7 @@ fn crash_at_any_step_of_a_round_is_not_taken_for_a_copy() {
         fixture.cluster.ready();
         fixture.until_remote(1);
     }
-    assert!(!fixture.cluster.notes.iter().any(|(_, note)| note.contains("cannot use the object store")));
+    assert!(!fixture.cluster.has_note("cannot use the object store"));
 }
 
 #[test]
@@ -180,7 +178,7 @@ fn takeover_waits_for_the_objects_that_the_abandoned_run_has_deleted() {
     let mut fixture = Fixture::tiered(1, &[1], |_| {});
     let saved = fixture.abandon(|it| {
         let conn = it.cluster.connect_to(ONE);
-        delete_records(&mut it.cluster, ONE, conn, 30);
+        it.cluster.delete_records(ONE, conn, 30);
         it.pass(1_000);
     });
     fixture.until("the offsets are named", |it| it.store_status(1).1.contains("It lacks offsets 0 to "));

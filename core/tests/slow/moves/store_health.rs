@@ -8,11 +8,9 @@ use tidelog_protocol::time::Duration;
 
 use super::support::{Fixture, assert_error};
 use super::tiered::RECORDS;
-use crate::topics::changes_under_load::delete_records;
+use crate::support::test_cluster::ONE;
 
 type Selection = fn(NodeId, &StoreCommand) -> bool;
-
-const ONE: NodeId = NodeId(1);
 
 fn is_download(command: &StoreCommand) -> bool {
     matches!(command, StoreCommand::Get { name, range: Some(_) } if name.ends_with(".chunk"))
@@ -46,7 +44,7 @@ fn each_refused_kind_of_request_is_reported_until_it_succeeds() {
         fixture.cluster.store.refuses = refuses;
         fixture.write(RECORDS);
         let conn = fixture.cluster.connect_to(ONE);
-        delete_records(&mut fixture.cluster, ONE, conn, nth * 10);
+        fixture.cluster.delete_records(ONE, conn, nth * 10);
         fixture.until_store(StoreHealth::Failing);
         fixture.cluster.store.refuses = |_, _| false;
         fixture.until_store(StoreHealth::Usable);

@@ -7,13 +7,11 @@ use tidelog_broker::peer_protocol::Envelope;
 use tidelog_client::call::{self, Call, Output};
 use tidelog_client::{Election, Moves, Operation, PartitionOperation, PartitionResult, Reassignment};
 use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Check, Marker, views};
-use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::Duration;
 
 use crate::support::hosted::HostedClient;
-use crate::support::peers::strict;
 use crate::support::test_cluster::{TestCluster, TestNode};
 
 pub(super) const SEND_RATE: &str = "leader.replication.throttled.rate";
@@ -53,8 +51,7 @@ pub(super) fn assert_error(result: &PartitionResult, error: ErrorCode, words: &s
 impl Fixture {
     /// Starts brokers without a topic. The balancer is off.
     pub(super) fn empty(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
-        let cluster = strict(nodes, |cluster| {
-            cluster.strict = false;
+        let cluster = TestCluster::with(nodes, |cluster| {
             cluster.settings.balancer = Some(false);
             cluster.settings.broker_session_timeout = Duration::from_secs(1);
             cluster.settings.replica_lag_time_max = Duration::from_secs(2);
@@ -77,21 +74,8 @@ impl Fixture {
     }
 
     pub(super) fn create(&mut self, name: &str, partitions: &[&[i32]]) {
-        let assignment = |(partition_index, brokers): (i32, &&[i32])| CreatableReplicaAssignment {
-            partition_index,
-            broker_ids: brokers.to_vec(),
-        };
-        let topic = CreatableTopic {
-            name: name.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: (0..).zip(partitions).map(assignment).collect(),
-            configs: Vec::new(),
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
         let controller = self.cluster.controller_leader();
-        let ResponseBody::CreateTopics(response) = self.cluster.request(controller, 7, request) else { unreachable!() };
-        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+        assert_eq!(self.cluster.create_on(controller, name, partitions, &[]), 0);
         self.pass(1_000);
     }
 
@@ -167,7 +151,7 @@ impl Fixture {
 
     /// Leaves a broker's disk with so many free bytes.
     pub(super) fn set_free_space(&mut self, node: u32, bytes: usize) {
-        let disk = &mut self.cluster.nodes.get_mut(&NodeId(node)).expect("the broker is running").disk;
+        let disk = self.cluster.disk(NodeId(node));
         disk.size = Some(disk.taken() + bytes);
         disk.reports_space = true;
         let space = disk.space().expect("the disk has a size");

@@ -1,14 +1,14 @@
 //! Tiered topics on whole brokers: their configs, their moves and recoveries, and what brokers report about them.
 
 use bytes::Bytes;
-use tidelog_broker::broker::{Metrics, MetricsScan};
+use tidelog_broker::broker::Metrics;
 use tidelog_broker::membership::ControllerRecovery;
 use tidelog_broker::object_store::{StoreCommand, StoreHealth};
 use tidelog_broker::peer_protocol::{BadEnvelope, BrokerStatus, Envelope};
 use tidelog_client::{Election, PartitionTiers, Reassignment, call};
 use tidelog_protocol::id::{FileId, NodeId, Offset};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
@@ -16,6 +16,7 @@ use super::support::{Fixture, RECORD_BYTES};
 use crate::support::codec::unhex;
 use crate::support::disk::MemoryDisk;
 use crate::support::members::{DECOMMISSION, Refusal, assert_refused, recover};
+use crate::support::requests::{body_of, error_of};
 use crate::support::store::store_settings;
 use crate::support::test_cluster::TestCluster;
 
@@ -68,12 +69,10 @@ impl Fixture {
             vec![IncrementalAlterConfigsResource { resource_type: 2, resource_name: topic.into(), configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
         let node = NodeId(self.cluster.running()[0]);
-        let ResponseBody::IncrementalAlterConfigs(mut response) = self.cluster.request(node, 1, request) else {
-            unreachable!()
-        };
+        let mut response = body_of!(IncrementalAlterConfigs, self.cluster.request(node, 1, request));
         let result = response.responses.remove(0);
         self.pass(100);
-        match ErrorCode::from_code(result.error_code).unwrap() {
+        match error_of(result.error_code) {
             ErrorCode::None => Ok(()),
             error => Err((error, result.error_message.unwrap_or_default())),
         }
@@ -115,18 +114,12 @@ impl Fixture {
             ..Default::default()
         };
         let leader = self.cluster.topic_leader("t");
-        let ResponseBody::ListOffsets(response) = self.cluster.request(leader, version, request) else {
-            unreachable!()
-        };
+        let response = body_of!(ListOffsets, self.cluster.request(leader, version, request));
         response.topics[0].partitions[0].clone()
     }
 
     pub(super) fn metrics(&self, node: u32) -> Metrics {
-        let mut scan = MetricsScan::default();
-        while !scan.is_complete() {
-            self.cluster.nodes[&NodeId(node)].broker.scan_metrics(&mut scan);
-        }
-        scan.finish()
+        self.cluster.metrics(NodeId(node))
     }
 
     /// Reads every record once, so that the reads of `Fixture::read`, which do not wait, find it in the cache.

@@ -19,7 +19,7 @@ fn filled() -> TestCluster {
 
 fn cached_batches(cluster: &TestCluster, topic: &str) -> usize {
     let broker = cluster.nodes[&ONE].broker.inspect();
-    (0..100).filter_map(|at| broker.recent_batch(group(cluster, topic), Offset(at))).count()
+    (0..100).filter_map(|at| broker.recent_batch(cluster.group_of(topic), Offset(at))).count()
 }
 
 #[test]

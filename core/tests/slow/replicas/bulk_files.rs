@@ -11,7 +11,6 @@ use tidelog_protocol::level::{FEATURE, FeatureLevel};
 use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::support::*;
-use crate::support::peers::strict;
 use crate::support::test_cluster::{Seen, TestCluster};
 
 const LARGE: usize = 16_000;
@@ -24,7 +23,7 @@ type BatchAt = fn(&str, i64) -> Bytes;
 
 /// Starts brokers with the topics `t` and `u`. They cache no batches, so every fetch reads files.
 fn start_with(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
-    let mut cluster = strict(nodes, |cluster| {
+    let mut cluster = TestCluster::strict(nodes, |cluster| {
         cluster.settings.bulk_batch_bytes_min = Some(4_096);
         (cluster.settings.tail_bytes, cluster.settings.segment_bytes_max) = (0, 200_000);
         prepare(cluster);
@@ -84,7 +83,7 @@ fn produce(cluster: &mut TestCluster, topics: &[&str], count: usize) -> usize {
 }
 
 fn produce_batches(cluster: &mut TestCluster, topics: &[&str], count: usize, batch_at: BatchAt) -> usize {
-    let conn = open(cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     let mut bytes = 0;
     for topic in topics.iter().cycle().take(count * topics.len()) {
         let batch = batch_at(topic, status(cluster, ONE, topic).next_offset.0);
@@ -103,7 +102,7 @@ fn assert_reads(cluster: &mut TestCluster, topic: &str, count: i64) {
 #[track_caller]
 fn assert_reads_batches(cluster: &mut TestCluster, topic: &str, count: i64, batch_at: BatchAt) {
     until(cluster, |cluster| status(cluster, ONE, topic).serving);
-    let (conn, mut next) = (open(cluster, ONE), 0);
+    let (conn, mut next) = (cluster.connect_to(ONE), 0);
     while next < count {
         let fetched = cluster.fetch(ONE, conn, topic, next, 0);
         assert_eq!((fetched.error_code, fetched.high_watermark), (0, count), "at {next}");
@@ -116,7 +115,7 @@ fn assert_reads_batches(cluster: &mut TestCluster, topic: &str, count: i64, batc
 }
 
 fn bulk_files(cluster: &TestCluster, node: NodeId) -> Vec<FileId> {
-    files(cluster, node, FileKind::Journal).into_iter().filter(|file| file.is_bulk()).collect()
+    cluster.files(node, FileKind::Journal).into_iter().filter(|file| file.is_bulk()).collect()
 }
 
 /// Waits until the first broker is idle, and returns the space that its bulk files take.
@@ -134,7 +133,7 @@ fn copied_bytes_when_idle(cluster: &mut TestCluster) -> usize {
 /// Like [`copied_bytes_when_idle`], but waits only for the next flush.
 fn copied_bytes_when_busy(cluster: &mut TestCluster) -> usize {
     ticks(cluster, 2);
-    let copies = disk(cluster, ONE).writes.iter().filter(|write| write.file.kind() == FileKind::Segment);
+    let copies = cluster.disk(ONE).writes.iter().filter(|write| write.file.kind() == FileKind::Segment);
     copies.map(|write| write.len as usize).sum()
 }
 
@@ -143,22 +142,16 @@ fn has_written_bulk_file(cluster: &TestCluster) -> bool {
 }
 
 fn fill_disk(cluster: &mut TestCluster) {
-    disk(cluster, ONE).size = Some(disk(cluster, ONE).taken());
-}
-
-fn lose_power(cluster: &mut TestCluster) {
-    let mut node = cluster.stop(ONE);
-    node.disk.lose_power(&mut || false);
-    cluster.start_again(ONE, node);
+    cluster.disk(ONE).size = Some(cluster.disk(ONE).taken());
 }
 
 #[test]
 fn large_batches_are_written_once() {
     let mut cluster = start(1);
-    disk(&mut cluster, ONE).writes.clear();
+    cluster.disk(ONE).writes.clear();
     let produced = produce(&mut cluster, &["t", "u"], 200) as u64;
     cluster.assert_files_accounted_for(ONE);
-    let written: u64 = disk(&mut cluster, ONE).writes.iter().map(|write| write.len).sum();
+    let written: u64 = cluster.disk(ONE).writes.iter().map(|write| write.len).sum();
     // With these small files and batches, padding and checkpoints add about a tenth.
     assert!(written < produced * 12 / 10, "{written} bytes were written for {produced}");
     assert_reads(&mut cluster, "t", 200);
@@ -168,7 +161,7 @@ fn large_batches_are_written_once() {
 fn small_batches_create_no_bulk_file() {
     let mut cluster = start(1);
     write(&mut cluster, "t", 200);
-    assert!(!disk(&mut cluster, ONE).writes.iter().any(|write| write.file.is_bulk()));
+    assert!(!cluster.disk(ONE).writes.iter().any(|write| write.file.is_bulk()));
 }
 
 #[test]
@@ -176,7 +169,7 @@ fn medium_batches_of_a_busy_partition_are_not_copied() {
     let mut cluster = start_with_busy_minimum();
     // The partition becomes busy, and the journal switches to bulk files.
     produce_batches(&mut cluster, &["t"], 100, medium_batch_at);
-    disk(&mut cluster, ONE).writes.clear();
+    cluster.disk(ONE).writes.clear();
     // One batch in twenty does not make `u` busy.
     let mut topics = ["t"; 20];
     topics[0] = "u";
@@ -206,9 +199,9 @@ fn medium_batches_of_many_partitions_are_written_once_at_a_high_rate() {
     let copied_before = copied_bytes_when_busy(&mut cluster);
     produce_batches(&mut cluster, &EVEN, 20, medium_batch_at);
     assert_eq!(copied_bytes_when_idle(&mut cluster), copied_before);
-    let segments = files(&cluster, ONE, FileKind::SegmentIndex).len();
+    let segments = cluster.files(ONE, FileKind::SegmentIndex).len();
     assert!((EVEN.len()..4 * EVEN.len()).contains(&segments), "{segments} segments ended for the size of their maps");
-    lose_power(&mut cluster);
+    cluster.lose_power(ONE);
     assert_reads_batches(&mut cluster, EVEN[5], 30, medium_batch_at);
 }
 
@@ -228,7 +221,7 @@ fn many_small_holes_wait_while_their_file_may_become_empty() {
         let before = bulk_bytes_when_idle(&mut cluster);
         delete_records(&mut cluster, 200);
         cluster.pass(Duration::from_millis(1_500));
-        assert!(met(&cluster, ONE, "reclaim-postponed") > 0);
+        assert!(cluster.mark_count(ONE, "reclaim-postponed") > 0);
         if empties {
             delete(&mut cluster, "u");
         }
@@ -241,15 +234,15 @@ fn many_small_holes_wait_while_their_file_may_become_empty() {
 fn medium_batches_of_a_busy_partition_survive_power_loss() {
     let mut cluster = start_with_busy_minimum();
     for round in 1..=3 {
-        disk(&mut cluster, ONE).writes.clear();
+        cluster.disk(ONE).writes.clear();
         produce_batches(&mut cluster, &["t"], 100, medium_batch_at);
         assert!(has_written_bulk_file(&cluster), "in round {round}");
-        lose_power(&mut cluster);
+        cluster.lose_power(ONE);
         assert_reads_batches(&mut cluster, "t", round * 100, medium_batch_at);
     }
     // The journal releases the bulk files, so the next start finds their batches only through the extent maps.
     cluster.assert_files_accounted_for(ONE);
-    lose_power(&mut cluster);
+    cluster.lose_power(ONE);
     assert_reads_batches(&mut cluster, "t", 300, medium_batch_at);
 }
 
@@ -259,7 +252,7 @@ fn small_writes_leave_bulk_files_before_the_interval_ends() {
     produce(&mut cluster, &["t"], 40);
     for (count, is_bulk) in [(200, true), (100, false)] {
         write(&mut cluster, "u", count);
-        let mut journal = disk(&mut cluster, ONE).writes.iter().filter(|write| write.file.kind() == FileKind::Journal);
+        let mut journal = cluster.disk(ONE).writes.iter().filter(|write| write.file.kind() == FileKind::Journal);
         assert_eq!(journal.next_back().unwrap().file.is_bulk(), is_bulk);
     }
 }
@@ -270,7 +263,7 @@ fn batches_survive_power_loss_and_turning_bulk_files_off() {
     for round in 1..=8 {
         produce(&mut cluster, &["t", "u"], 11);
         cluster.settings.bulk_batch_bytes_min = Some(if round % 3 == 0 { 0 } else { 4_096 });
-        lose_power(&mut cluster);
+        cluster.lose_power(ONE);
         assert_reads(&mut cluster, "t", round * 11);
         assert_reads(&mut cluster, "u", round * 11);
     }
@@ -287,7 +280,7 @@ fn bulk_files_wait_for_the_feature_level() {
     assert_eq!(bulk_files(&cluster, ONE), []);
     let update = FeatureUpdateKey { feature: FEATURE.into(), max_version_level: 8, ..FeatureUpdateKey::default() };
     let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only: false };
-    let conn = open(&mut cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     cluster.ask(ONE, conn, 2, request);
     cluster.pass(Duration::from_secs(2));
     produce(&mut cluster, &["t"], 20);
@@ -303,7 +296,7 @@ fn deletion_frees_a_full_disk_and_keeps_the_other_topic() {
         let produced = produce(&mut cluster, &["t", "u"], 100);
         fill_disk(&mut cluster);
         if restart {
-            lose_power(&mut cluster);
+            cluster.lose_power(ONE);
             cluster.ready();
         }
         deletion(&mut cluster);
@@ -336,7 +329,7 @@ fn deletion_frees_a_disk_on_which_a_producer_took_the_last_space() {
         let released = cluster.nodes[&ONE].broker.inspect().released_bulk_files();
         assert_eq!(released, bulk_files(&cluster, ONE), "the reserve makes space for the checkpoints");
         fill_disk(&mut cluster);
-        let conn = open(&mut cluster, ONE);
+        let conn = cluster.connect_to(ONE);
         assert!((0..50).any(|_| cluster.produce(ONE, conn, "u", batch_at("u", 0)).error_code != 0), "the disk is full");
         delete_records(&mut cluster, 2 * count as i64);
         bulk_bytes_when_idle(&mut cluster);
@@ -357,7 +350,7 @@ fn failed_hole_punching_is_logged_once_and_retried() {
         cluster.inputs.push_back((node, Input::DiskDone { op, result: Err(DiskError::Io("medium error".into())) }));
         cluster.settle();
     }
-    assert_eq!(noted(&cluster, ONE, "failed to free unused disk space").len(), 1);
+    assert_eq!(cluster.note_count(ONE, "failed to free unused disk space"), 1);
     cluster.release_disk_commands();
     assert!(bulk_bytes_when_idle(&mut cluster) < produced * 6 / 10);
     assert_reads(&mut cluster, "u", 60);
@@ -368,11 +361,11 @@ fn journal_leaves_a_bulk_file_that_took_the_last_space() {
     let mut cluster = start(1);
     cluster.pass(Duration::from_secs(2));
     let space = 2 * cluster.settings.journal_file_bytes as usize + 24_000;
-    disk(&mut cluster, ONE).size = Some(disk(&mut cluster, ONE).taken() + space);
+    cluster.disk(ONE).size = Some(cluster.disk(ONE).taken() + space);
     for _ in 0..2 {
         put(&mut cluster, ONE, "t", 9_000);
     }
-    assert!(disk(&mut cluster, ONE).writes.iter().any(|write| write.file.is_bulk()));
+    assert!(cluster.disk(ONE).writes.iter().any(|write| write.file.is_bulk()));
     delete(&mut cluster, "t");
     assert_eq!(bulk_bytes_when_idle(&mut cluster), 0);
     write(&mut cluster, "u", 5);
@@ -386,10 +379,10 @@ fn start_on_a_full_disk_moves_no_batch_from_a_bulk_file_to_a_spare() {
     put(&mut cluster, ONE, "t", 12_000);
     put(&mut cluster, ONE, "t", 8_000);
     assert!(has_written_bulk_file(&cluster));
-    disk(&mut cluster, ONE).full = true;
-    disk(&mut cluster, ONE).writes.clear();
-    lose_power(&mut cluster);
-    let longest = disk(&mut cluster, ONE).writes.iter().map(|write| write.len).max();
+    cluster.disk(ONE).full = true;
+    cluster.disk(ONE).writes.clear();
+    cluster.lose_power(ONE);
+    let longest = cluster.disk(ONE).writes.iter().map(|write| write.len).max();
     assert!(longest.is_some_and(|len| len < 8_000), "{longest:?}");
     assert_eq!(status(&cluster, ONE, "t").next_offset.0, 2);
 }
@@ -402,7 +395,7 @@ fn start_frees_the_space_that_a_crash_left_behind() {
     delete(&mut cluster, "t");
     assert!(bulk_bytes_when_idle(&mut cluster) > produced * 9 / 10);
     cluster.slow = |_| false;
-    lose_power(&mut cluster);
+    cluster.lose_power(ONE);
     assert!(bulk_bytes_when_idle(&mut cluster) < produced * 6 / 10);
     assert_reads(&mut cluster, "u", 60);
 }
@@ -418,7 +411,7 @@ fn recovery_does_not_read_old_bulk_files() {
         }
         _ => None,
     });
-    lose_power(&mut cluster);
+    cluster.lose_power(ONE);
     assert_eq!(cluster.log.len(), 3, "{:?}", cluster.log);
 }
 
@@ -437,11 +430,11 @@ fn unreadable_state_or_map_keeps_its_batches() {
         let mut cluster = start(1);
         produce(&mut cluster, &["t"], 60);
         bulk_bytes_when_idle(&mut cluster);
-        let found = files(&cluster, ONE, kind).into_iter();
+        let found = cluster.files(ONE, kind).into_iter();
         let file = found.max_by_key(|file| cluster.nodes[&ONE].disk.files[file].len()).unwrap();
         // The second round undoes the first.
         for is_damaged in [true, false] {
-            let content = disk(&mut cluster, ONE).files.get_mut(&file).unwrap();
+            let content = cluster.disk(ONE).files.get_mut(&file).unwrap();
             // The parity of a state blob would correct one of these.
             content.flip(content.len() / 2);
             content.flip(content.len() - 1);
@@ -459,10 +452,10 @@ fn lost_bulk_file_is_repaired_from_another_replica() {
     produce(&mut cluster, &["t", "u"], 40);
     bulk_bytes_when_idle(&mut cluster);
     let lost = bulk_files(&cluster, TWO)[2];
-    disk(&mut cluster, TWO).files.remove(&lost);
+    cluster.disk(TWO).files.remove(&lost);
     cluster.restart(TWO);
-    until(&mut cluster, |cluster| met(cluster, TWO, coverage::HEALED) >= 2);
-    assert_ne!(noted(&cluster, TWO, &format!("{lost}, which holds some of its batches, is missing")).len(), 0);
+    until(&mut cluster, |cluster| cluster.mark_count(TWO, coverage::HEALED) >= 2);
+    assert_ne!(cluster.note_count(TWO, &format!("{lost}, which holds some of its batches, is missing")), 0);
     cluster.assert_files_accounted_for(TWO);
 }
 
@@ -479,7 +472,7 @@ fn replicas_that_have_each_lost_a_bulk_file_repair_each_other() {
     }
     for node in [ONE, TWO, THREE] {
         cluster.assert_files_accounted_for(node);
-        assert!(met(&cluster, node, coverage::HEALED) > 0);
+        assert!(cluster.mark_count(node, coverage::HEALED) > 0);
     }
     cluster.until_leads(ONE);
     assert_reads(&mut cluster, "t", 60);
@@ -494,7 +487,7 @@ fn snapshot_reuses_a_prefix_in_bulk_files() {
     produce(&mut cluster, &["t"], 40);
     cluster.start_again(TWO, stopped);
     until(&mut cluster, |cluster| is_level(cluster, TWO, "t"));
-    assert!(met(&cluster, TWO, coverage::SUFFIX_COPIED) > 0);
+    assert!(cluster.mark_count(TWO, coverage::SUFFIX_COPIED) > 0);
     produce(&mut cluster, &["t"], 10);
     cluster.restart(TWO);
     cluster.assert_files_accounted_for(TWO);

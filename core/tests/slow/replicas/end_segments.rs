@@ -53,7 +53,7 @@ fn who_leads_again_does_not_take_a_young_segment_for_the_one_that_it_knew() {
     cluster.cut_off.clear();
     until(&mut cluster, |cluster| status(cluster, ONE, "t").serving);
     put(&mut cluster, ONE, "t", 1_000);
-    assert_eq!((ends(&mut cluster), files(&cluster, ONE, FileKind::Segment).len()), (vec![2], 2));
+    assert_eq!((ends(&mut cluster), cluster.files(ONE, FileKind::Segment).len()), (vec![2], 2));
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn records_that_are_deleted_make_room_in_the_active_segment_only_if_it_goes_with
         let mut cluster = with_topic(1, &[], |_| {});
         (0..2).for_each(|_| put(&mut cluster, ONE, "t", 1_500));
         cluster.slow = writes_journal;
-        let conn = open(&mut cluster, ONE);
+        let conn = cluster.connect_to(ONE);
         cluster.send(ONE, conn, 2, &start_at(offset).into());
         [900, 2_000].into_iter().for_each(|bytes| put(&mut cluster, ONE, "t", bytes));
         cluster.release_disk_commands();
@@ -77,7 +77,7 @@ fn another_size_of_segments_holds_from_the_next_batch_on() {
     let configs = vec![IncrementalAlterableConfig { name: "segment.bytes".into(), config_operation: 0, value }];
     let resources = vec![IncrementalAlterConfigsResource { resource_type: 2, resource_name: "t".into(), configs }];
     put(&mut cluster, ONE, "t", 50_000);
-    let conn = open(&mut cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     cluster.ask(ONE, conn, 1, IncrementalAlterConfigsRequest { resources, validate_only: false });
     put(&mut cluster, ONE, "t", 1_000_000);
     assert_eq!(ends(&mut cluster), [1]);

@@ -8,7 +8,6 @@ use tidelog_protocol::kafka::batch::{Builder, Check, views};
 use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::support::*;
-use crate::support::peers::strict;
 use crate::support::test_cluster::{Seen, TestCluster};
 
 const DELAY: Duration = Duration::from_secs(4);
@@ -19,7 +18,7 @@ const LARGE: usize = 6_000;
 
 /// Starts brokers with the topics `t`, which has these configs, and `u`.
 fn start(nodes: u32, configs: &[(&str, &str)]) -> TestCluster {
-    let mut cluster = strict(nodes, |cluster| {
+    let mut cluster = TestCluster::strict(nodes, |cluster| {
         cluster.settings.erases_removed_records = true;
         cluster.settings.bulk_batch_bytes_min = Some(4_096);
         cluster.settings.topics.insert("file.delete.delay.ms".into(), (DELAY.0 / 1_000).to_string());
@@ -41,7 +40,7 @@ fn batch(text: &str, len: usize, time: Timestamp) -> Bytes {
 
 /// Writes a batch of `len` bytes to each topic in turn, `count` times. Those of `t` are secret.
 fn write_both(cluster: &mut TestCluster, count: usize, [secret_len, public_len]: [usize; 2]) {
-    let conn = open(cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     for (topic, text, len) in [("t", SECRET, secret_len), ("u", PUBLIC, public_len)].repeat(count) {
         let batch = batch(text, len, cluster.now.wall);
         assert_eq!(cluster.produce(ONE, conn, topic, batch).error_code, 0);
@@ -55,12 +54,6 @@ fn files_with_secret(cluster: &TestCluster) -> Vec<(NodeId, FileId)> {
     files.filter(|(_, (_, bytes))| has_secret(bytes)).map(|(node, (file, _))| (node, *file)).collect()
 }
 
-fn lose_power(cluster: &mut TestCluster) {
-    let mut node = cluster.stop(ONE);
-    node.disk.lose_power(&mut || false);
-    cluster.start_again(ONE, node);
-}
-
 /// Asserts that the secrets are gone in time, and that `u` still has all its batches after a power loss.
 #[track_caller]
 fn assert_erased(cluster: &mut TestCluster) {
@@ -68,9 +61,9 @@ fn assert_erased(cluster: &mut TestCluster) {
     cluster.pass(DELAY);
     assert_eq!(files_with_secret(cluster), []);
     let end = status(cluster, ONE, "u").next_offset.0;
-    lose_power(cluster);
+    cluster.lose_power(ONE);
     until(cluster, |cluster| status(cluster, ONE, "u").serving);
-    let conn = open(cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     let mut next = 0;
     while next < end {
         let fetched = cluster.fetch(ONE, conn, "u", next, 0);
@@ -94,7 +87,7 @@ fn deleted_records_are_erased_from_recycled_files_and_between_live_batches_of_bu
     for lens in [[3_000, 3_000], [LARGE, LARGE], [SMALL, LARGE]] {
         let mut cluster = start(1, &[]);
         write_both(&mut cluster, 100, lens);
-        assert_eq!(files(&cluster, ONE, FileKind::Journal).iter().any(|file| file.is_bulk()), lens[1] == LARGE);
+        assert_eq!(cluster.files(ONE, FileKind::Journal).iter().any(|file| file.is_bulk()), lens[1] == LARGE);
         delete_records(&mut cluster, 100);
         assert_erased(&mut cluster);
     }
@@ -113,7 +106,7 @@ fn compacted_records_are_erased() {
     let configs = [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];
     let mut cluster = start(1, &configs);
     write_both(&mut cluster, 5, [SMALL, SMALL]);
-    let conn = open(&mut cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     for _ in 0..2 {
         cluster.pass(Duration::from_millis(200));
         let batch = batch(PUBLIC, SMALL, cluster.now.wall);
@@ -129,7 +122,7 @@ fn restart_completes_an_erasure() {
         let mut cluster = start(1, &[]);
         write_both(&mut cluster, 50, lens);
         delete(&mut cluster, "t");
-        lose_power(&mut cluster);
+        cluster.lose_power(ONE);
         assert_erased(&mut cluster);
     }
 }
@@ -140,7 +133,7 @@ fn records_are_erased_while_other_topics_are_written() {
         let mut cluster = start(1, &[]);
         write_both(&mut cluster, 50, [len, len]);
         delete(&mut cluster, "t");
-        let conn = open(&mut cluster, ONE);
+        let conn = cluster.connect_to(ONE);
         for _ in 0..100 {
             let batch = batch(PUBLIC, len, cluster.now.wall);
             assert_eq!(cluster.produce(ONE, conn, "u", batch).error_code, 0);
@@ -152,7 +145,7 @@ fn records_are_erased_while_other_topics_are_written() {
 
 #[test]
 fn delay_of_a_topic_applies_to_its_deletion() {
-    let mut cluster = strict(1, |cluster| cluster.settings.erases_removed_records = true);
+    let mut cluster = TestCluster::strict(1, |cluster| cluster.settings.erases_removed_records = true);
     create(&mut cluster, "t", &[1], &[("file.delete.delay.ms", "0")]);
     create(&mut cluster, "u", &[1], &[]);
     write_both(&mut cluster, 5, [SMALL, SMALL]);
@@ -166,9 +159,9 @@ fn broker_is_idle_before_a_removal_and_after_its_erasure() {
     write_both(&mut cluster, 5, [SMALL, SMALL]);
     for _ in 0..2 {
         cluster.pass(DELAY);
-        disk(&mut cluster, ONE).writes.clear();
+        cluster.disk(ONE).writes.clear();
         cluster.pass(Duration(2 * DELAY.0));
-        assert_eq!(disk(&mut cluster, ONE).writes.len(), 0);
+        assert_eq!(cluster.disk(ONE).writes.len(), 0);
         delete_records(&mut cluster, 5);
     }
 }
@@ -195,7 +188,7 @@ fn cost(_: &TestCluster, _: NodeId, seen: &Seen<'_>) -> Option<String> {
 
 /// Returns the bytes and the syncs of a broker whose topics keep records for a second.
 fn cost_of_retention(erases: bool, len: usize, pause_ms: u64) -> [usize; 2] {
-    let mut cluster = strict(1, |cluster| {
+    let mut cluster = TestCluster::strict(1, |cluster| {
         cluster.settings.erases_removed_records = erases;
         cluster.settings.bulk_batch_bytes_min = Some(4_096);
         cluster.settings.topics.insert("file.delete.delay.ms".into(), "8000".into());
@@ -206,7 +199,7 @@ fn cost_of_retention(erases: bool, len: usize, pause_ms: u64) -> [usize; 2] {
     cluster.strict = false;
     cluster.checks_invariants = false;
     cluster.watch = Some(cost);
-    let conn = open(&mut cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     for topic in ["t", "u"].into_iter().cycle().take((12_000 / pause_ms) as usize) {
         let batch = batch(PUBLIC, len, cluster.now.wall);
         assert_eq!(cluster.produce(ONE, conn, topic, batch).error_code, 0);

@@ -65,11 +65,11 @@ impl Fixture {
     }
 
     fn times_ignored(&self) -> u32 {
-        met(&self.cluster, ONE, "slow-follower-ignored")
+        self.cluster.mark_count(ONE, "slow-follower-ignored")
     }
 
     fn snapshots(&self) -> u32 {
-        met(&self.cluster, THREE, "snapshot-installed")
+        self.cluster.mark_count(THREE, "snapshot-installed")
     }
 }
 
@@ -78,7 +78,7 @@ fn lag_is_summed_over_partitions_and_mutes_until_the_follower_catches_up() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.produce("t", 5), 5);
     assert_eq!(fixture.produce("u", 100), 4, "eight batches exceed half the window, and the ninth is still served");
-    assert_eq!(met(&fixture.cluster, ONE, "follower-awaited"), 1);
+    assert_eq!(fixture.cluster.mark_count(ONE, "follower-awaited"), 1);
     fixture.cluster.release_disk_commands();
     assert!(!fixture.is_muted());
 }
@@ -115,7 +115,7 @@ fn stalled_or_partitioned_follower_delays_producers_by_one_election_timeout() {
         let mut fixture = Fixture::new();
         fixture.cluster.cut_off.extend(partitioned.then_some(THREE));
         assert_eq!(fixture.run(3, u32::MAX, 30), fixture.cluster.settings.election_ticks_max);
-        assert_eq!(noted(&fixture.cluster, ONE, "broker 3 replicates too slowly").len(), 1);
+        assert_eq!(fixture.cluster.note_count(ONE, "broker 3 replicates too slowly"), 1);
         fixture.catch_up();
         assert!(!partitioned || fixture.snapshots() > 0);
     }

@@ -39,7 +39,7 @@ fn entries_that_cannot_be_committed_move_on_unless_they_would_fill_what_they_fre
             ticks(&mut cluster, 1);
         }
         let target = u64::from(cluster.settings.journal_files_target);
-        let carried = met(&cluster, ONE, coverage::ENTRIES_CARRIED);
+        let carried = cluster.mark_count(ONE, coverage::ENTRIES_CARRIED);
         assert!((carried > 0) == moves && needed(&cluster, ONE) <= target + 1, "{carried}");
         assert!(carried <= 8, "each time the file that holds them is due: {carried}");
         cluster.restart(ONE);
@@ -52,7 +52,7 @@ fn entries_that_cannot_be_committed_move_on_unless_they_would_fill_what_they_fre
 #[test]
 fn entries_are_on_their_way_once_however_slow_the_disk_is() {
     let mut cluster = uncommitted(2_000);
-    let carried = |cluster: &TestCluster| met(cluster, ONE, coverage::ENTRIES_CARRIED);
+    let carried = |cluster: &TestCluster| cluster.mark_count(ONE, coverage::ENTRIES_CARRIED);
     cluster.slow_on = Some(ONE);
     // From when they are given to the journal, it writes nothing.
     for _ in 0..50 {
@@ -71,14 +71,14 @@ fn entries_are_on_their_way_once_however_slow_the_disk_is() {
 #[test]
 fn a_follower_with_a_full_disk_takes_commands_and_no_records() {
     let mut cluster = with_topic(3, &[], |settings| settings.window_bytes = 1 << 20);
-    disk(&mut cluster, TWO).full = true;
+    cluster.disk(TWO).full = true;
     (0..10).for_each(|_| put(&mut cluster, ONE, "t", 6_000));
     let behind = status(&cluster, TWO, "t");
     write(&mut cluster, "t", 5);
     create(&mut cluster, "u", &[1], &[]);
     ticks(&mut cluster, 4);
     assert_eq!((status(&cluster, TWO, "t").last, cluster.nodes[&TWO].broker.status().topics), (behind.last, 2));
-    disk(&mut cluster, TWO).full = false;
+    cluster.disk(TWO).full = false;
     until(&mut cluster, |cluster| is_level(cluster, TWO, "t"));
 }
 
@@ -88,16 +88,16 @@ fn segments_that_are_over_go_when_one_mark_without_them_is_durable() {
     create(&mut cluster, "u", &[1], &[]);
     write(&mut cluster, "t", 9);
     ticks(&mut cluster, 4);
-    let before = files(&cluster, ONE, FileKind::Segment);
+    let before = cluster.files(ONE, FileKind::Segment);
     delete_records(&mut cluster, 6);
     // The mark waits behind a block that is being written.
     cluster.slow = writes_journal;
     put(&mut cluster, ONE, "u", 200);
     ticks(&mut cluster, 20);
-    assert_eq!(files(&cluster, ONE, FileKind::Segment), before);
-    disk(&mut cluster, ONE).writes.clear();
+    assert_eq!(cluster.files(ONE, FileKind::Segment), before);
+    cluster.disk(ONE).writes.clear();
     cluster.release_disk_commands();
-    assert_eq!(files(&cluster, ONE, FileKind::Segment)[0], before[2]);
+    assert_eq!(cluster.files(ONE, FileKind::Segment)[0], before[2]);
     let blocks = &cluster.nodes[&ONE].disk.writes;
     assert!(blocks.iter().all(|it| it.len <= 1_024), "no more marks have gathered: {blocks:?}");
 }
@@ -107,20 +107,20 @@ fn segments_that_are_over_go_when_one_mark_without_them_is_durable() {
 fn entries_of_a_group_that_no_topic_claims_yet_move_on_too() {
     let mut cluster = with_topic(3, &[], |settings| settings.checkpoint_bytes = 100);
     ticks(&mut cluster, 4);
-    let image = files(&cluster, TWO, FileKind::State);
+    let image = cluster.files(TWO, FileKind::State);
     cluster.settings.checkpoint_bytes = u64::MAX;
     cluster.restart(TWO);
     ticks(&mut cluster, 4);
     write(&mut cluster, "t", 25);
     let last = status(&cluster, TWO, "t").last;
-    let image: Vec<_> = disk(&mut cluster, TWO).files.extract_if(.., |file, _| image.contains(file)).collect();
+    let image: Vec<_> = cluster.disk(TWO).files.extract_if(.., |file, _| image.contains(file)).collect();
     cluster.spoils = loses_copies;
     cluster.settings.journal_rest_bytes = 64 * 1024;
     cluster.restart(TWO);
     assert!(needed(&cluster, TWO) > 1);
     until(&mut cluster, |cluster| needed(cluster, TWO) == 1);
     cluster.cut_off.insert(TWO);
-    disk(&mut cluster, TWO).files.extend(image);
+    cluster.disk(TWO).files.extend(image);
     cluster.restart(TWO);
     assert_eq!(status(&cluster, TWO, "t").last, last);
 }

@@ -2,7 +2,7 @@
 
 use tidelog_broker::coverage;
 use tidelog_broker::disk::DiskCommand;
-use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::effect::Effect;
 use tidelog_broker::peer_protocol::{Envelope, MessageKind, SnapshotBody};
 use tidelog_protocol::id::{FileKind, Index, NodeId};
 use tidelog_protocol::level::FeatureLevel;
@@ -22,19 +22,19 @@ fn laden() -> TestCluster {
 
 /// A broker begins again, and finds that the first of its files of this kind is cut short; of states, the last.
 fn damage(cluster: &mut TestCluster, node: NodeId, kind: FileKind, spoils: fn(&mut Envelope)) {
-    let all = files(cluster, node, kind);
+    let all = cluster.files(node, kind);
     let file = if kind == FileKind::State { all[all.len() - 1] } else { all[0] };
-    disk(cluster, node).files.get_mut(&file).expect("it is there").truncate(10);
+    cluster.disk(node).files.get_mut(&file).expect("it is there").truncate(10);
     cluster.spoils = spoils;
     cluster.restart(node);
-    until(cluster, |cluster| met(cluster, node, coverage::DAMAGE_FOUND) > 0);
+    until(cluster, |cluster| cluster.mark_count(node, coverage::DAMAGE_FOUND) > 0);
 }
 
 /// The leader finds a flipped bit in its first segment, of which a client wants to read from this offset on.
 fn damage_leader(cluster: &mut TestCluster, offset: i64) {
-    let file = files(cluster, ONE, FileKind::Segment)[0];
-    disk(cluster, ONE).files.get_mut(&file).expect("it is there").flip(500);
-    let conn = open(cluster, ONE);
+    let file = cluster.files(ONE, FileKind::Segment)[0];
+    cluster.disk(ONE).files.get_mut(&file).expect("it is there").flip(500);
+    let conn = cluster.connect_to(ONE);
     assert_ne!(cluster.fetch(ONE, conn, "t", offset, 100).error_code, 0);
 }
 
@@ -43,7 +43,7 @@ fn wants(cluster: &TestCluster) -> usize {
 }
 
 fn has_healed(cluster: &TestCluster) -> bool {
-    met(cluster, TWO, coverage::HEALED) > 0
+    cluster.mark_count(TWO, coverage::HEALED) > 0
 }
 
 /// The second broker has copied files for its repair, and applied more meanwhile. It has asked for newer ones, which is not heard.
@@ -138,7 +138,7 @@ fn damage_goes_with_the_records_that_it_hit_and_the_next_is_news() {
         ticks(&mut cluster, 4);
         damage_leader(&mut cluster, offset);
         ticks(&mut cluster, 4);
-        assert_eq!(noted(&cluster, ONE, "there is no other replica").len(), told);
+        assert_eq!(cluster.note_count(ONE, "there is no other replica"), told);
         delete_records(&mut cluster, offset + 3);
     }
 }
@@ -147,7 +147,7 @@ fn damage_goes_with_the_records_that_it_hit_and_the_next_is_news() {
 fn a_replica_without_a_state_takes_entries_only_while_they_fit_into_memory() {
     let mut cluster = laden();
     damage(&mut cluster, TWO, FileKind::State, loses_copies);
-    until(&mut cluster, |cluster| cluster.nodes[&TWO].broker.status().waiting_for == "t-0 to catch up with its leader");
+    until(&mut cluster, |cluster| cluster.waiting_for(TWO) == "t-0 to catch up with its leader");
     let before = status(&cluster, TWO, "t");
     write(&mut cluster, "t", 24);
     ticks(&mut cluster, 4);
@@ -205,8 +205,7 @@ fn a_leader_that_ends_or_is_damaged_hands_over_to_who_has_not_said_lately_that_i
             say(&mut cluster, (THREE, ONE), "t", beyond, SnapshotBody::Had);
         }
         ticks(&mut cluster, silent);
-        cluster.inputs.push_back((ONE, Input::Stop));
-        cluster.settle();
+        cluster.begin_shutdown(ONE);
         assert!(status(&cluster, heir, "t").serving, "{silent} {healed}");
     }
 }
@@ -217,8 +216,7 @@ fn a_damaged_replica_does_not_take_over_when_it_is_asked_to() {
     damage(&mut cluster, THREE, FileKind::Segment, loses_copies);
     ticks(&mut cluster, 4);
     let term = status(&cluster, THREE, "t").term;
-    cluster.inputs.push_back((ONE, Input::Stop));
-    cluster.settle();
+    cluster.begin_shutdown(ONE);
     assert_eq!((status(&cluster, THREE, "t").term, status(&cluster, ONE, "t").leading), (term, true));
 }
 
@@ -226,22 +224,22 @@ fn a_damaged_replica_does_not_take_over_when_it_is_asked_to() {
 fn a_broker_whose_image_is_lost_keeps_its_partitions_until_it_knows_which_were_deleted() {
     let mut cluster = with_topic(3, &[], |settings| settings.checkpoint_bytes = 100);
     ticks(&mut cluster, 4);
-    let image = files(&cluster, TWO, FileKind::State);
+    let image = cluster.files(TWO, FileKind::State);
     write(&mut cluster, "t", 4);
     ticks(&mut cluster, 4);
-    let segments = files(&cluster, TWO, FileKind::Segment);
-    disk(&mut cluster, TWO).files.retain(|file, _| !image.contains(file));
+    let segments = cluster.files(TWO, FileKind::Segment);
+    cluster.disk(TWO).files.retain(|file, _| !image.contains(file));
     cluster.spoils = loses_copies;
     cluster.restart(TWO);
     ticks(&mut cluster, 20);
-    assert!(noted(&cluster, TWO, "damaged")[0].starts_with("broker 2, the controller: the state file is damaged"));
-    assert!(cluster.nodes[&TWO].broker.status().waiting_for.starts_with("a copy of the controller's state"));
+    assert!(cluster.notes_of(TWO, "damaged")[0].starts_with("broker 2, the controller: the state file is damaged"));
+    assert!(cluster.waiting_for(TWO).starts_with("a copy of the controller's state"));
     delete(&mut cluster, "t");
-    assert_eq!(files(&cluster, TWO, FileKind::Segment), segments);
+    assert_eq!(cluster.files(TWO, FileKind::Segment), segments);
     cluster.spoils = |_| {};
     until(&mut cluster, has_healed);
     ticks(&mut cluster, 2);
-    assert_eq!(files(&cluster, TWO, FileKind::Segment), []);
+    assert_eq!(cluster.files(TWO, FileKind::Segment), []);
 }
 
 #[test]
@@ -298,7 +296,10 @@ fn a_replica_that_waits_for_files_keeps_its_journal_however_much_comes() {
         ticks(&mut cluster, 2);
     }
     cluster.release_disk_commands();
-    assert_eq!((status(&cluster, TWO, "t").checkpoint, met(&cluster, TWO, coverage::ENTRIES_CARRIED)), (before, 0));
+    assert_eq!(
+        (status(&cluster, TWO, "t").checkpoint, cluster.mark_count(TWO, coverage::ENTRIES_CARRIED)),
+        (before, 0)
+    );
     cluster.restart(TWO);
     assert_eq!(status(&cluster, TWO, "t").last, status(&cluster, ONE, "t").last);
 }
@@ -307,9 +308,9 @@ fn a_replica_that_waits_for_files_keeps_its_journal_however_much_comes() {
 fn an_operator_is_told_of_which_groups_a_broker_without_its_journal_is_another_replica() {
     let mut cluster = three(&[]);
     create(&mut cluster, "u", &[1, 2, 3], &[]);
-    disk(&mut cluster, TWO).files.retain(|file, _| file.kind() != FileKind::Journal);
+    cluster.disk(TWO).files.retain(|file, _| file.kind() != FileKind::Journal);
     cluster.restart(TWO);
-    until(&mut cluster, |cluster| !noted(cluster, TWO, "is rebuilding t-0 and 1 more from").is_empty());
+    until(&mut cluster, |cluster| !cluster.notes_of(TWO, "is rebuilding t-0 and 1 more from").is_empty());
     assert!(!cluster.nodes[&TWO].broker.status().ready, "its votes do not count yet");
     cluster.ready();
     assert!(["t", "u"].iter().all(|topic| status(&cluster, TWO, topic).votes));

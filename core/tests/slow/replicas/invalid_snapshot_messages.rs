@@ -3,16 +3,13 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use tidelog_broker::coverage;
-use tidelog_broker::effect::Input;
 use tidelog_broker::log::Manifest;
 use tidelog_broker::peer_protocol::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_broker::raft::Conf;
 use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_protocol::time::Duration;
 
-use crate::support::test_cluster::TestCluster;
-
-const ONE: NodeId = NodeId(1);
+use crate::support::test_cluster::{ONE, TestCluster};
 
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![Just(0), 1u64..40, Just(u64::MAX), Just(u64::MAX / 2), any::<u64>()]
@@ -94,7 +91,6 @@ proptest! {
     #[test]
     fn lies_change_nothing(lies in proptest::collection::vec(lie(), 1..30)) {
         let mut cluster = TestCluster::new(3);
-        cluster.ready();
         let before = cluster.nodes[&ONE].broker.status().groups[0].applied;
         for (at, message) in lies.into_iter().enumerate() {
             // Mostly of the broker that has this replica.
@@ -102,8 +98,7 @@ proptest! {
             let cluster_id = cluster.cluster_id(ONE);
             let copies = vec![message];
             let envelope = Envelope { cluster: cluster_id, from, to: ONE, copies, ..Envelope::default() };
-            cluster.inputs.push_back((ONE, Input::Peer { from, envelope }));
-            cluster.settle();
+            cluster.deliver(ONE, from, envelope);
             cluster.pass(Duration::from_millis(30));
         }
         cluster.pass(Duration::from_secs(3));

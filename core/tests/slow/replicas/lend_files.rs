@@ -41,7 +41,7 @@ fn a_lease_lasts_as_long_as_its_follower_speaks_of_it() {
     let mut cluster = three(&[]);
     fall_behind(&mut cluster, &["t"], loses_copies);
     let (lent, lease) = (lent(&cluster, "t"), lease_ticks(&cluster));
-    let expired = |cluster: &TestCluster| met(cluster, ONE, coverage::LEASE_EXPIRED);
+    let expired = |cluster: &TestCluster| cluster.mark_count(ONE, coverage::LEASE_EXPIRED);
     ticks(&mut cluster, lease - 2);
     assert_eq!(
         said(&cluster, ONE, is_offer).len() as u32,
@@ -62,7 +62,7 @@ fn a_lease_lasts_as_long_as_its_follower_speaks_of_it() {
     ticks(&mut cluster, 1);
     assert_eq!(expired(&cluster), 1);
     assert_eq!(
-        noted(&cluster, ONE, "timed out"),
+        cluster.notes_of(ONE, "timed out"),
         ["the snapshot transfer of t-0 to broker 2 timed out; it restarts when that broker responds again"]
     );
     assert_eq!(cluster.nodes[&ONE].broker.status().copies_refused, 0, "what is late is no lie");
@@ -76,14 +76,14 @@ fn a_lease_lasts_as_long_as_its_follower_speaks_of_it() {
 fn files_that_are_lent_stay_until_the_follower_gives_them_up() {
     let mut cluster = three(&[]);
     fall_behind(&mut cluster, &["t"], loses_copies);
-    let (index, first) = (lent(&cluster, "t").0, files(&cluster, ONE, FileKind::Segment)[0]);
+    let (index, first) = (lent(&cluster, "t").0, cluster.files(ONE, FileKind::Segment)[0]);
     delete_records(&mut cluster, -1);
     ticks(&mut cluster, 5);
-    assert_eq!(files(&cluster, THREE, FileKind::Segment), []);
+    assert_eq!(cluster.files(THREE, FileKind::Segment), []);
     pull(&mut cluster, "t", (index, first), 0, 100);
     assert_eq!(said(&cluster, ONE, is_piece).len(), 1, "its records are deleted, and it is read all the same");
     say(&mut cluster, (TWO, ONE), "t", index, SnapshotBody::Failed);
-    assert!(!files(&cluster, ONE, FileKind::Segment).contains(&first));
+    assert!(!cluster.files(ONE, FileKind::Segment).contains(&first));
     cluster.copies.clear();
     assert!(
         until(&mut cluster, |cluster| !said(cluster, ONE, is_offer).is_empty()) < COPY_RETRY_TICKS,
@@ -125,11 +125,11 @@ fn pieces_of_a_lease_that_ends_are_read_no_more_and_those_of_others_are() {
         } else {
             say(&mut cluster, (TWO, ONE), "t", lent.0, SnapshotBody::Failed);
         }
-        assert!(files(&cluster, ONE, FileKind::State).contains(&lent.1), "it is being read");
+        assert!(cluster.files(ONE, FileKind::State).contains(&lent.1), "it is being read");
         cluster.release_disk_commands();
-        assert_eq!(files(&cluster, ONE, FileKind::State).contains(&lent.1), !deleted);
+        assert_eq!(cluster.files(ONE, FileKind::State).contains(&lent.1), !deleted);
         let groups: Vec<_> = said(&cluster, ONE, is_piece).iter().map(|it| it.group).collect();
-        assert_eq!(groups, [group(&cluster, "u"); 3]);
+        assert_eq!(groups, [cluster.group_of("u"); 3]);
     }
 }
 

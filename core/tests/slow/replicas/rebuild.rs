@@ -6,13 +6,13 @@ use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
 use tidelog_broker::peer_protocol::{RepairMessage, SegmentRange, SnapshotBody};
 use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, Offset};
-use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::kafka::messages::DescribeLogDirsRequest;
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::disk::{MemoryDisk, SECTOR};
+use crate::support::requests::body_of;
 use crate::support::test_cluster::TestCluster;
 
 const ALL: [NodeId; 3] = [ONE, TWO, THREE];
@@ -64,7 +64,7 @@ fn restart_all(cluster: &mut TestCluster, harm: impl Fn(usize, &mut MemoryDisk))
 #[track_caller]
 fn read_from(cluster: &mut TestCluster, from: i64) -> Vec<u8> {
     let leader = cluster.leader();
-    let conn = open(cluster, leader);
+    let conn = cluster.connect_to(leader);
     let mut next = from;
     let mut bytes = Vec::new();
     while next < status(cluster, leader, "t").next_offset.0 {
@@ -85,7 +85,7 @@ fn assert_recovers(cluster: &mut TestCluster, harm: impl Fn(usize, &mut MemoryDi
     restart_all(cluster, harm);
     cluster.pass(Duration::from_secs(6));
     for node in ALL {
-        assert!(met(cluster, node, coverage::HEALED) > 0, "{node}: {:#?}", cluster.notes);
+        assert!(cluster.mark_count(node, coverage::HEALED) > 0, "{node}: {:#?}", cluster.notes);
         cluster.assert_files_accounted_for_now(node);
     }
     restart_all(cluster, |_, disk| disk.lose_power(&mut || false));
@@ -100,15 +100,15 @@ fn is_read(body: &SnapshotBody) -> bool {
 
 /// Returns whether a broker reports that it may still rebuild its damaged replica.
 fn reports_rebuilding(cluster: &mut TestCluster, node: NodeId) -> bool {
-    let conn = open(cluster, node);
+    let conn = cluster.connect_to(node);
     let response = cluster.ask(node, conn, 4, DescribeLogDirsRequest { topics: None });
-    let ResponseBody::DescribeLogDirs(response) = response else { panic!("wrong API") };
+    let response = body_of!(DescribeLogDirs, response);
     response.results[1].topics[0].partitions[0].is_future_key
 }
 
 fn segments(cluster: &TestCluster, node: NodeId) -> BTreeMap<FileId, Vec<u8>> {
     let disk = &cluster.nodes[&node].disk;
-    files(cluster, node, FileKind::Segment).into_iter().map(|file| (file, disk.files[&file].to_vec())).collect()
+    cluster.files(node, FileKind::Segment).into_iter().map(|file| (file, disk.files[&file].to_vec())).collect()
 }
 
 #[test]
@@ -171,14 +171,14 @@ fn replicas_whose_segments_end_at_different_offsets_repair_each_other() {
     // Each batch is given as its file and its position in that file: for the second broker, and for the others.
     for (own, others) in [((4, 0), (3, 1)), ((0, 0), (3, 2))] {
         let mut cluster = filled(&[]);
-        let active = files(&cluster, TWO, FileKind::Segment)[3];
-        disk(&mut cluster, TWO).files.remove(&active);
+        let active = cluster.files(TWO, FileKind::Segment)[3];
+        cluster.disk(TWO).files.remove(&active);
         cluster.restart(TWO);
         cluster.pass(Duration::from_secs(2));
         write(&mut cluster, "t", 3);
         cluster.pass(Duration::from_secs(1));
         // Only the second broker has a segment that starts at offset 11.
-        assert_eq!(ALL.map(|node| files(&cluster, node, FileKind::Segment).len()), [5, 6, 5]);
+        assert_eq!(ALL.map(|node| cluster.files(node, FileKind::Segment).len()), [5, 6, 5]);
         // A snapshot must not do the work.
         cluster.spoils = loses_pieces;
         assert_recovers(&mut cluster, |at, disk| {
@@ -206,9 +206,9 @@ fn compacted_segments_are_rebuilt_although_a_wrong_offset_can_pass_as_a_gap() {
 #[test]
 fn only_the_damaged_batch_is_copied() {
     let mut cluster = filled(&[]);
-    flip_batch(disk(&mut cluster, TWO), 4);
+    flip_batch(cluster.disk(TWO), 4);
     cluster.restart(TWO);
-    until(&mut cluster, |cluster| met(cluster, TWO, coverage::HEALED) > 0);
+    until(&mut cluster, |cluster| cluster.mark_count(TWO, coverage::HEALED) > 0);
     let sizes = cluster.copies.iter().map(|(.., message)| match &message.body {
         SnapshotBody::Repair(RepairMessage::Data { bytes, .. }) | SnapshotBody::Piece { bytes, .. } => bytes.len(),
         _ => 0,
@@ -229,7 +229,7 @@ fn batch_without_an_intact_copy_is_reported_once_and_nothing_is_deleted() {
     cluster.pass(Duration::from_secs(20));
     for (node, before) in ALL.into_iter().zip(before) {
         assert!(before.len() == 4 && segments(&cluster, node) == before);
-        let reports = noted(&cluster, node, "t-0: cannot rebuild segment-");
+        let reports = cluster.notes_of(node, "t-0: cannot rebuild segment-");
         assert!(reports.len() == 1 && reports[0].contains("intact batch at offset 4"), "{reports:?}");
         assert!(!reports_rebuilding(&mut cluster, node));
         // There is an attempt every 200 ticks, which requests a header and a batch from two replicas.
@@ -239,7 +239,7 @@ fn batch_without_an_intact_copy_is_reported_once_and_nothing_is_deleted() {
     assert!(read_from(&mut cluster, 6) == later);
 
     // The operator puts one intact file back.
-    flip_batch(disk(&mut cluster, THREE), 4);
+    flip_batch(cluster.disk(THREE), 4);
     cluster.pass(Duration::from_secs(12));
     ALL.into_iter().for_each(|node| cluster.assert_files_accounted_for_now(node));
 }
@@ -271,16 +271,16 @@ fn power_loss_at_any_step_of_a_rebuild_loses_no_batch() {
         // The second broker has the only intact copy of offset 4. Its file commands complete one at a time.
         cluster.slow_on = Some(TWO);
         let mut left = steps;
-        while left > 0 && met(&cluster, TWO, coverage::HEALED) == 0 {
+        while left > 0 && cluster.mark_count(TWO, coverage::HEALED) == 0 {
             cluster.slow = |command| !writes_journal(command);
             ticks(&mut cluster, 1);
             for (node, op, command) in std::mem::take(&mut cluster.kept) {
-                let result = disk(&mut cluster, node).run(&command);
+                let result = cluster.disk(node).run(&command);
                 cluster.inputs.push_back((node, Input::DiskDone { op, result }));
             }
             left -= 1;
         }
-        let is_last = met(&cluster, TWO, coverage::HEALED) > 0;
+        let is_last = cluster.mark_count(TWO, coverage::HEALED) > 0;
         cluster.slow = |_| false;
         restart_all(&mut cluster, |_, disk| disk.lose_power(&mut || false));
         cluster.pass(Duration::from_secs(3));
@@ -295,25 +295,25 @@ fn power_loss_at_any_step_of_a_rebuild_loses_no_batch() {
 #[test]
 fn full_disk_delays_a_rebuild_and_keeps_the_damaged_file() {
     let mut cluster = filled(&[]);
-    flip_batch(disk(&mut cluster, TWO), 4);
+    flip_batch(cluster.disk(TWO), 4);
     cluster.restart(TWO);
-    disk(&mut cluster, TWO).full = true;
+    cluster.disk(TWO).full = true;
     let before = segments(&cluster, TWO);
     cluster.pass(Duration::from_secs(3));
-    assert_eq!(noted(&cluster, TWO, "the disk has no space for a copy of it; free some space").len(), 1);
+    assert_eq!(cluster.note_count(TWO, "the disk has no space for a copy of it; free some space"), 1);
     assert!(segments(&cluster, TWO) == before);
-    disk(&mut cluster, TWO).full = false;
+    cluster.disk(TWO).full = false;
     cluster.assert_files_accounted_for(TWO);
 }
 
 #[test]
 fn leader_replaces_a_state_blob_that_a_follower_cannot_use() {
     let mut cluster = filled(&[]);
-    let state = *files(&cluster, ONE, FileKind::State).last().unwrap();
-    disk(&mut cluster, ONE).files.get_mut(&state).unwrap().flip(9);
-    lose_state(disk(&mut cluster, TWO));
+    let state = *cluster.files(ONE, FileKind::State).last().unwrap();
+    cluster.disk(ONE).files.get_mut(&state).unwrap().flip(9);
+    lose_state(cluster.disk(TWO));
     cluster.restart(TWO);
-    until(&mut cluster, |cluster| met(cluster, TWO, coverage::HEALED) > 0);
+    until(&mut cluster, |cluster| cluster.mark_count(TWO, coverage::HEALED) > 0);
     ALL.into_iter().for_each(|node| cluster.assert_files_accounted_for(node));
 }
 
@@ -322,12 +322,12 @@ fn leader_without_its_state_makes_way_for_a_replica_that_stays_damaged() {
     let mut cluster = filled(&[]);
     drop(cluster.stop(THREE));
     for node in [ONE, TWO] {
-        flip_batch(disk(&mut cluster, node), 4);
+        flip_batch(cluster.disk(node), 4);
     }
     // Only the first broker gets the next entry, so only it can be elected.
     cluster.cut_off.insert(TWO);
     put(&mut cluster, ONE, "t", 200);
-    lose_state(disk(&mut cluster, ONE));
+    lose_state(cluster.disk(ONE));
     cluster.restart(ONE);
     cluster.restart(TWO);
     cluster.cut_off.clear();
@@ -338,7 +338,7 @@ fn leader_without_its_state_makes_way_for_a_replica_that_stays_damaged() {
 #[test]
 fn requests_for_ranges_that_do_not_exist_get_no_bytes() {
     let mut cluster = filled(&[]);
-    lose_state(disk(&mut cluster, THREE));
+    lose_state(cluster.disk(THREE));
     cluster.spoils = loses_copies;
     cluster.restart(THREE);
     ticks(&mut cluster, 10);
@@ -364,5 +364,5 @@ fn segments_stay_while_all_replicas_have_lost_their_state() {
     restart_all(&mut cluster, |_, disk| lose_state(disk));
     cluster.pass(Duration::from_secs(10));
     assert!(ALL.map(|node| segments(&cluster, node)) == before);
-    assert!(ALL.into_iter().all(|node| metrics(&cluster, node).damaged == 1));
+    assert!(ALL.into_iter().all(|node| cluster.metrics(node).damaged == 1));
 }

@@ -102,7 +102,7 @@ fn a_checkpoint_counts_and_files_go_only_when_the_journal_has_it() {
 fn a_replica_that_begins_again_applies_what_it_knows_to_be_committed_without_a_leader() {
     let mut cluster = three(&[]);
     write(&mut cluster, "t", 3);
-    let (before, id) = (status(&cluster, TWO, "t"), group(&cluster, "t"));
+    let (before, id) = (status(&cluster, TWO, "t"), cluster.group_of("t"));
     cluster.cut_off.insert(TWO);
     cluster.watch = Some(|_, _, seen| match seen {
         Seen::Event(Event::Recovered { group, last, .. }) => Some(format!("{group} has {last}")),
@@ -141,14 +141,14 @@ fn compaction_waits_for_room_on_the_disk() {
     let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("min.compaction.lag.ms", "200")];
     create(&mut cluster, "t", &[1], &configs);
     write(&mut cluster, "t", 7);
-    disk(&mut cluster, ONE).full = true;
+    cluster.disk(ONE).full = true;
     cluster.restart(ONE);
     cluster.ready();
     let before = status(&cluster, ONE, "t").last;
     ticks(&mut cluster, 20);
     assert_eq!(status(&cluster, ONE, "t").last, before);
-    disk(&mut cluster, ONE).full = false;
-    until(&mut cluster, |cluster| met(cluster, ONE, coverage::COMPACTED) > 0);
+    cluster.disk(ONE).full = false;
+    until(&mut cluster, |cluster| cluster.mark_count(ONE, coverage::COMPACTED) > 0);
 }
 
 #[test]
@@ -170,14 +170,14 @@ fn idle_replica_records_a_compaction_target_whose_segments_were_deleted() {
     assert_eq!(recorded(&mut cluster), SnapshotBody::Compacted(Offset(0)));
     ticks(&mut cluster, OTHER_TOPICS);
     assert_eq!(recorded(&mut cluster), SnapshotBody::Compacted(Offset(6)));
-    assert_eq!(met(&cluster, ONE, coverage::COMPACTED), 0);
+    assert_eq!(cluster.mark_count(ONE, coverage::COMPACTED), 0);
 }
 
 #[test]
 fn a_fetch_that_waits_is_answered_at_once_when_a_batch_comes_or_its_leader_is_none_any_more() {
     let mut cluster = three(&[]);
     for offset in 0..2 {
-        let conn = open(&mut cluster, ONE);
+        let conn = cluster.connect_to(ONE);
         cluster.send(ONE, conn, 12, &fetch("t", offset, 10_000));
         cluster.answers.clear();
         if offset == 0 {

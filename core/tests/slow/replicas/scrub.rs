@@ -21,9 +21,7 @@ fn slow_scrub_at(level: FeatureLevel) -> TestCluster {
     cluster.newest.insert(ONE, level);
     cluster.settings.checkpoint_bytes = 1;
     cluster.settings.segment_bytes_max = 2_500;
-    cluster.start(ONE, MemoryDisk::default(), 1);
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     for topic in ["t", "u"] {
         create(&mut cluster, topic, &[1], &[]);
         write(&mut cluster, topic, 11);
@@ -43,24 +41,22 @@ fn pass(cluster: &mut TestCluster, seconds: u64) {
 
 /// Restarts the broker after a power loss, and lets it run.
 fn run(cluster: &mut TestCluster, seconds: u64) {
-    let mut node = cluster.stop(ONE);
-    node.disk.lose_power(&mut || false);
-    cluster.start_again(ONE, node);
+    cluster.lose_power(ONE);
     pass(cluster, seconds);
 }
 
 /// Flips a bit in one of the 12 segments.
 fn corrupt(cluster: &mut TestCluster, nth: usize) {
-    let file = files(cluster, ONE, FileKind::Segment)[nth];
-    disk(cluster, ONE).files.get_mut(&file).expect("the file exists").flip(100);
+    let file = cluster.files(ONE, FileKind::Segment)[nth];
+    cluster.disk(ONE).files.get_mut(&file).expect("the file exists").flip(100);
 }
 
 fn damaged(cluster: &TestCluster) -> u64 {
-    metrics(cluster, ONE).damaged
+    cluster.metrics(ONE).damaged
 }
 
 fn age_seconds(cluster: &TestCluster) -> u64 {
-    metrics(cluster, ONE).scrub_age.as_millis() / 1_000
+    cluster.metrics(ONE).scrub_age.as_millis() / 1_000
 }
 
 #[test]
@@ -102,7 +98,7 @@ fn pass_repeats_after_a_day_and_resets_the_age() {
     run(&mut cluster, 1);
     corrupt(&mut cluster, 3);
     pass(&mut cluster, 6);
-    assert!(!disk(&mut cluster, ONE).files.contains_key(&progress_file()), "a short pass stores nothing");
+    assert!(!cluster.disk(ONE).files.contains_key(&progress_file()), "a short pass stores nothing");
     cluster.now.mono = cluster.now.mono + Duration::from_secs(DAY_SECONDS - 10);
     cluster.now.wall.0 += (DAY_SECONDS as i64 - 10) * 1_000;
     pass(&mut cluster, 1);
@@ -122,7 +118,7 @@ fn damaged_position_restarts_the_pass() {
         let mut cluster = slow_scrub();
         run(&mut cluster, 6);
         corrupt(&mut cluster, 0);
-        harm(disk(&mut cluster, ONE));
+        harm(cluster.disk(ONE));
         run(&mut cluster, 6);
         assert_eq!((damaged(&cluster), age_seconds(&cluster)), (1, 5));
         run(&mut cluster, 1);
@@ -135,10 +131,10 @@ fn scrub_continues_on_a_full_disk() {
     let mut cluster = slow_scrub();
     corrupt(&mut cluster, 3);
     run(&mut cluster, 1);
-    disk(&mut cluster, ONE).full = true;
+    cluster.disk(ONE).full = true;
     pass(&mut cluster, 9);
     assert_eq!(damaged(&cluster), 1);
-    disk(&mut cluster, ONE).full = false;
+    cluster.disk(ONE).full = false;
     pass(&mut cluster, 6);
     let node = &cluster.nodes[&ONE];
     assert!(node.disk.files.contains_key(&progress_file()));
@@ -149,5 +145,5 @@ fn scrub_continues_on_a_full_disk() {
 fn position_is_not_stored_below_its_feature_level() {
     let mut cluster = slow_scrub_at(FeatureLevel::SHARE_GROUPS);
     run(&mut cluster, 6);
-    assert!(!disk(&mut cluster, ONE).files.contains_key(&progress_file()));
+    assert!(!cluster.disk(ONE).files.contains_key(&progress_file()));
 }

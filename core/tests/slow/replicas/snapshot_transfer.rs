@@ -10,12 +10,10 @@ use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_protocol::limits::COPY_PIECE_BYTES_MAX;
 use tidelog_protocol::time::Duration;
 
-use crate::support::peers::{others, said, serves, strict, topic};
+use crate::support::peers::others;
 use crate::support::requests::batch;
 use crate::support::test_cluster;
-use crate::support::test_cluster::{Seen, TestCluster};
-
-const ONE: NodeId = NodeId(1);
+use crate::support::test_cluster::{ONE, Seen, TestCluster};
 
 fn produce(cluster: &mut TestCluster, conn: ConnId, count: usize) {
     let node = cluster.leader();
@@ -25,10 +23,6 @@ fn produce(cluster: &mut TestCluster, conn: ConnId, count: usize) {
     }
 }
 
-fn met(cluster: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
-    cluster.marks.get(&(node, mark)).copied().unwrap_or(0)
-}
-
 /// Three brokers, of which one follower is away while the others go on. Gives the leader and the one away, with its disk.
 fn one_away(
     configs: &[(&str, &str)],
@@ -36,7 +30,6 @@ fn one_away(
     meanwhile: usize,
 ) -> (TestCluster, NodeId, NodeId, test_cluster::TestNode) {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), configs), 0);
     let first = cluster.leader();
@@ -54,27 +47,6 @@ fn same(cluster: &TestCluster, a: NodeId, b: NodeId) {
     assert_eq!((a.applied, a.digest, a.next_offset), (b.applied, b.digest, b.next_offset));
 }
 
-/// Everything that is in the partition, read from `node`, which leads.
-fn read_all(cluster: &mut TestCluster, node: NodeId) -> i64 {
-    let conn = cluster.open(node, 77);
-    let (mut at, end) = (0, cluster.partition(node).next_offset.0);
-    while at < end {
-        let partition = cluster.fetch(node, conn, "t", at, 100);
-        assert_eq!(partition.error_code, 0);
-        let records: Vec<u8> = partition.records.as_ref().map_or(Vec::new(), |r| r.0.concat());
-        assert!(!records.is_empty(), "offset {at} can be read");
-        let mut rest = records.as_slice();
-        while !rest.is_empty() {
-            let base = i64::from_be_bytes(rest[..8].try_into().expect("eight bytes"));
-            let len = u32::from_be_bytes(rest[8..12].try_into().expect("four bytes")) as usize;
-            assert!(base <= at, "no gap");
-            at = base + 1;
-            rest = &rest[12 + len..];
-        }
-    }
-    at
-}
-
 #[test]
 fn a_follower_far_behind_copies_what_it_missed() {
     let (mut cluster, first, away, test_node) = one_away(&[], 3, 80);
@@ -84,8 +56,8 @@ fn a_follower_far_behind_copies_what_it_missed() {
     cluster.settle();
     cluster.pass(Duration::from_secs(5));
     same(&cluster, first, away);
-    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", cluster.notes);
-    assert!(met(&cluster, away, coverage::SEGMENTS_COPIED) > 0);
+    assert_eq!(cluster.mark_count(away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", cluster.notes);
+    assert!(cluster.mark_count(away, coverage::SEGMENTS_COPIED) > 0);
     assert!(
         cluster.notes.iter().any(|(node, text)| *node == away && text.contains("installed a snapshot of t-0")),
         "{:?}",
@@ -102,7 +74,7 @@ fn a_follower_far_behind_copies_what_it_missed() {
     cluster.pass(Duration::from_secs(3));
     same(&cluster, cluster.leader(), away);
     cluster.until_leads(away);
-    assert_eq!(read_all(&mut cluster, away), 88);
+    assert_eq!(cluster.read_all(away), 88);
 }
 
 #[test]
@@ -135,7 +107,7 @@ fn a_follower_that_crashes_again_and_again_while_it_copies_catches_up() {
     cluster.start(away, node.disk, node.boots + 1);
     cluster.settle();
     for _ in 0..40 {
-        if met(&cluster, away, coverage::SNAPSHOT_INSTALLED) > 0 {
+        if cluster.mark_count(away, coverage::SNAPSHOT_INSTALLED) > 0 {
             break;
         }
         cluster.pass(Duration::from_millis(20));
@@ -171,10 +143,10 @@ fn only_what_is_missing_travels() {
         cluster.settle();
         cluster.pass(Duration::from_secs(5));
         same(&cluster, first, away);
-        assert!(met(&cluster, away, coverage::SUFFIX_COPIED) > 0, "{:?}", cluster.notes);
+        assert!(cluster.mark_count(away, coverage::SUFFIX_COPIED) > 0, "{:?}", cluster.notes);
         assert!(copied(&cluster, away) < 1_000, "1.5 MB are there already: {:?}", cluster.notes);
         cluster.until_leads(away);
-        assert_eq!(read_all(&mut cluster, away), 560);
+        assert_eq!(cluster.read_all(away), 560);
     }
 }
 
@@ -188,7 +160,7 @@ fn another_leader_goes_on_where_the_first_one_left_off() {
     cluster.start(away, node.disk, node.boots + 1);
     cluster.settle();
     cluster.pass(Duration::from_millis(1_500));
-    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 0);
+    assert_eq!(cluster.mark_count(away, coverage::SNAPSHOT_INSTALLED), 0);
     let old = cluster.nodes.remove(&first).expect("it lives");
     cluster.inputs.clear();
     cluster.loses = |_, _, _| false;
@@ -196,7 +168,7 @@ fn another_leader_goes_on_where_the_first_one_left_off() {
     let second = cluster.leader();
     assert_ne!(second, first);
     same(&cluster, second, away);
-    assert!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED) > 0);
+    assert!(cluster.mark_count(away, coverage::SNAPSHOT_INSTALLED) > 0);
     cluster.start(first, old.disk, old.boots + 1);
     cluster.settle();
     cluster.pass(Duration::from_secs(3));
@@ -246,7 +218,7 @@ fn a_slow_follower_copies_once() {
     cluster.loses = |_, _, _| false;
     cluster.pass(Duration::from_secs(5));
     same(&cluster, first, away);
-    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.mark_count(away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", cluster.notes);
 }
 
 #[test]
@@ -258,7 +230,7 @@ fn a_silent_follower_loses_its_lease_and_gets_another() {
     cluster.start(away, node.disk, node.boots + 1);
     cluster.settle();
     cluster.pass(Duration::from_secs(6));
-    assert!(met(&cluster, first, coverage::LEASE_EXPIRED) > 0);
+    assert!(cluster.mark_count(first, coverage::LEASE_EXPIRED) > 0);
     cluster.loses = |_, _, _| false;
     cluster.pass(Duration::from_secs(6));
     same(&cluster, first, away);
@@ -281,12 +253,8 @@ fn pieces_that_are_not_what_was_said_are_never_installed() {
     cluster.start(away, node.disk, node.boots + 1);
     cluster.settle();
     cluster.pass(Duration::from_secs(5));
-    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 0);
-    assert!(
-        cluster.notes.iter().any(|(_, text)| text.contains("does not match the sender's checksum")),
-        "{:?}",
-        cluster.notes
-    );
+    assert_eq!(cluster.mark_count(away, coverage::SNAPSHOT_INSTALLED), 0);
+    assert!(cluster.has_note("does not match the sender's checksum"), "{:?}", cluster.notes);
     cluster.spoils = |_| {};
     cluster.pass(Duration::from_secs(5));
     same(&cluster, first, away);
@@ -367,19 +335,20 @@ fn a_snapshot_waits_until_a_repair_is_installed() {
 /// It does not hear the commands one by one: all it has is the image that came of them.
 #[test]
 fn a_broker_that_copies_the_image_has_the_replicas_that_it_names_and_no_others() {
-    let mut cluster = strict(3, |cluster| (cluster.settings.checkpoint_bytes, cluster.settings.window_bytes) = (1, 1));
-    topic(&mut cluster, "gone", 3);
-    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
+    let mut cluster =
+        TestCluster::strict(3, |cluster| (cluster.settings.checkpoint_bytes, cluster.settings.window_bytes) = (1, 1));
+    cluster.create_partition("gone", 3);
+    let leader = cluster.leader_of(RaftGroupId::CONTROLLER);
     let [at, _] = others(leader);
     cluster.cut_off.insert(at);
     let conn = cluster.open(leader, 1);
     let topics = vec![DeleteTopicState { name: Some("gone".into()), ..DeleteTopicState::default() }];
     cluster.ask(leader, conn, 6, DeleteTopicsRequest { topics, timeout_ms: 500, ..DeleteTopicsRequest::default() });
-    let new = topic(&mut cluster, "new", 3);
+    let new = cluster.create_partition("new", 3);
     cluster.pass(Duration::from_millis(500));
     cluster.cut_off.clear();
     cluster.pass(Duration::from_millis(500));
-    assert_eq!(said(&cluster, at, "installed a snapshot of the controller"), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.note_count(at, "installed a snapshot of the controller"), 1, "{:?}", cluster.notes);
     let groups: Vec<_> = cluster.nodes[&at].broker.status().groups.iter().map(|it| it.group).collect();
     assert_eq!(groups, [RaftGroupId::CONTROLLER, new]);
 }

@@ -2,24 +2,18 @@
 
 pub(super) use crate::support::disk::writes_journal;
 pub(super) use crate::support::requests::start_at;
-use tidelog_broker::broker::{GroupStatus, Metrics, MetricsScan, Settings};
-use tidelog_broker::effect::Input;
+pub(super) use crate::support::test_cluster::{ONE, THREE, TWO};
+use tidelog_broker::broker::{GroupStatus, Settings};
 use tidelog_broker::peer_protocol::{Envelope, Offer, SnapshotBody, SnapshotMessage};
-use tidelog_protocol::id::{ConnId, FileId, FileKind, Index, NodeId, RaftGroupId};
-use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Builder;
-use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::LEASE_ELECTIONS;
 use tidelog_protocol::time::{Duration, Timestamp};
 
-use crate::support::disk::MemoryDisk;
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::TestCluster;
-
-pub(super) const ONE: NodeId = NodeId(1);
-pub(super) const TWO: NodeId = NodeId(2);
-pub(super) const THREE: NodeId = NodeId(3);
 
 /// So many brokers, without a topic.
 pub(super) fn brokers(nodes: u32, tune: fn(&mut Settings)) -> TestCluster {
@@ -41,9 +35,7 @@ pub(super) fn brokers_at_level(nodes: u32, level: FeatureLevel, tune: fn(&mut Se
         ..cluster.settings
     };
     tune(&mut cluster.settings);
-    (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     cluster
 }
 
@@ -58,50 +50,27 @@ pub(super) fn three(configs: &[(&str, &str)]) -> TestCluster {
     with_topic(3, configs, |_| {})
 }
 
-/// A connection of which no request was sent yet.
-pub(super) fn open(cluster: &mut TestCluster, node: NodeId) -> ConnId {
-    cluster.open(node, cluster.nodes[&node].next_request)
-}
-
 /// Creates a topic of one partition on these brokers, and waits until the first leads.
 pub(super) fn create(cluster: &mut TestCluster, name: &str, on: &[i32], configs: &[(&str, &str)]) {
-    let config =
-        |(name, value): &(&str, &str)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) };
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: on.to_vec() }],
-        configs: configs.iter().map(config).collect(),
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
     let first = NodeId(on[0] as u32);
-    let conn = open(cluster, first);
-    let ResponseBody::CreateTopics(response) = cluster.ask(first, conn, 7, request) else { panic!("another answer") };
-    assert_eq!(response.topics[0].error_code, 0);
+    assert_eq!(cluster.create_on(first, name, &[on], configs), 0);
     until(cluster, |cluster| status(cluster, first, name).serving);
 }
 
 pub(super) fn delete(cluster: &mut TestCluster, name: &str) {
-    let conn = open(cluster, ONE);
-    let topics = vec![DeleteTopicState { name: Some(name.into()), ..DeleteTopicState::default() }];
-    let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
-    let ResponseBody::DeleteTopics(response) = cluster.ask(ONE, conn, 6, request) else { panic!("another answer") };
-    assert_eq!(response.responses[0].error_code, 0);
+    assert_eq!(cluster.delete_topic(ONE, name), 0);
 }
 
 pub(super) fn delete_records(cluster: &mut TestCluster, offset: i64) {
-    let conn = open(cluster, ONE);
-    let answer = cluster.ask(ONE, conn, 2, start_at(offset));
-    let ResponseBody::DeleteRecords(response) = answer else { panic!("another answer") };
-    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    let conn = cluster.connect_to(ONE);
+    assert_eq!(cluster.delete_records(ONE, conn, offset).0, ErrorCode::None);
 }
 
 /// Writes so many batches of a kilobyte to the first broker.
 pub(super) fn write(cluster: &mut TestCluster, topic: &str, count: usize) {
     let mut builder = Builder::new();
     builder.push(Timestamp(1), Some(b"k"), Some(&[0; 1_000]), &[]);
-    let (conn, records) = (open(cluster, ONE), builder.build());
+    let (conn, records) = (cluster.connect_to(ONE), builder.build());
     for _ in 0..count {
         assert_eq!(cluster.produce(ONE, conn, topic, records.clone()).error_code, 0);
     }
@@ -110,16 +79,12 @@ pub(super) fn write(cluster: &mut TestCluster, topic: &str, count: usize) {
 /// Sends a batch of exactly so many bytes, and waits for no answer.
 pub(super) fn put(cluster: &mut TestCluster, node: NodeId, topic: &str, bytes: usize) {
     let around = batch(None, &[&"x".repeat(bytes)], 1).len() - bytes;
-    let conn = open(cluster, node);
+    let conn = cluster.connect_to(node);
     cluster.send(node, conn, 11, &produce(topic, batch(None, &[&"x".repeat(bytes - around)], 1)));
 }
 
-pub(super) fn group(cluster: &TestCluster, topic: &str) -> RaftGroupId {
-    cluster.nodes.values().find_map(|node| node.broker.inspect().topic(topic)).expect("it is known").1[0]
-}
-
 pub(super) fn status(cluster: &TestCluster, node: NodeId, topic: &str) -> GroupStatus {
-    let (id, groups) = (group(cluster, topic), cluster.nodes[&node].broker.status().groups);
+    let (id, groups) = (cluster.group_of(topic), cluster.nodes[&node].broker.status().groups);
     groups.into_iter().find(|it| it.group == id).unwrap_or_default()
 }
 
@@ -150,31 +115,6 @@ pub(super) fn lease_ticks(cluster: &TestCluster) -> u32 {
     cluster.settings.election_ticks_max * LEASE_ELECTIONS
 }
 
-pub(super) fn met(cluster: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
-    cluster.marks.get(&(node, mark)).copied().unwrap_or(0)
-}
-
-/// What a broker has noted with these words in it.
-pub(super) fn noted<'a>(cluster: &'a TestCluster, node: NodeId, words: &str) -> Vec<&'a str> {
-    cluster.notes.iter().filter(|(of, text)| *of == node && text.contains(words)).map(|(_, text)| &**text).collect()
-}
-
-pub(super) fn metrics(cluster: &TestCluster, node: NodeId) -> Metrics {
-    let mut scan = MetricsScan::default();
-    while !scan.is_complete() {
-        cluster.nodes[&node].broker.scan_metrics(&mut scan);
-    }
-    scan.finish()
-}
-
-pub(super) fn files(cluster: &TestCluster, node: NodeId, kind: FileKind) -> Vec<FileId> {
-    cluster.nodes[&node].disk.files.keys().copied().filter(|file| file.kind() == kind).collect()
-}
-
-pub(super) fn disk(cluster: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
-    &mut cluster.nodes.get_mut(&node).expect("it lives").disk
-}
-
 /// What a broker has said about files, of this kind.
 pub(super) fn said(cluster: &TestCluster, node: NodeId, kind: fn(&SnapshotBody) -> bool) -> Vec<SnapshotMessage> {
     let of_kind = cluster.copies.iter().filter(|(_, from, _, copy)| *from == node && kind(&copy.body));
@@ -195,7 +135,7 @@ pub(super) fn is_piece(body: &SnapshotBody) -> bool {
 
 /// The checkpoint that the first broker offered last, of this topic.
 pub(super) fn offer(cluster: &TestCluster, topic: &str) -> (Index, Offer) {
-    match said(cluster, ONE, is_offer).into_iter().rfind(|it| it.group == group(cluster, topic)) {
+    match said(cluster, ONE, is_offer).into_iter().rfind(|it| it.group == cluster.group_of(topic)) {
         Some(SnapshotMessage { index, body: SnapshotBody::Offer(offer), .. }) => (index, offer),
         _ => panic!("nothing was offered"),
     }
@@ -210,10 +150,9 @@ pub(super) fn say(
     body: SnapshotBody,
 ) {
     let [sender, receiver] = [from, to].map(|node| status(cluster, node, topic).replica);
-    let copies = vec![SnapshotMessage { group: group(cluster, topic), from: sender, to: receiver, index, body }];
+    let copies = vec![SnapshotMessage { group: cluster.group_of(topic), from: sender, to: receiver, index, body }];
     let envelope = Envelope { cluster: cluster.cluster_id(to), from, to, copies, ..Envelope::default() };
-    cluster.inputs.push_back((to, Input::Peer { from, envelope }));
-    cluster.settle();
+    cluster.deliver(to, from, envelope);
 }
 
 /// Nothing that is said about files arrives: the test speaks for both sides.
@@ -233,7 +172,8 @@ pub(super) fn fall_behind(cluster: &mut TestCluster, topics: &[&str], spoils: fn
     ticks(cluster, 2);
     cluster.spoils = spoils;
     cluster.copies.clear();
-    let is_offered =
-        |cluster: &TestCluster, topic| said(cluster, ONE, is_offer).iter().any(|it| it.group == group(cluster, topic));
+    let is_offered = |cluster: &TestCluster, topic| {
+        said(cluster, ONE, is_offer).iter().any(|it| it.group == cluster.group_of(topic))
+    };
     until(cluster, |cluster| topics.iter().all(|topic| is_offered(cluster, topic)));
 }

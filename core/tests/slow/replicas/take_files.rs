@@ -60,7 +60,7 @@ fn only_a_newer_offer_takes_the_place_of_one_that_is_being_copied() {
         assert_eq!(takes(&mut cluster, "t", index, offer), taken, "{nth}");
     }
     assert_eq!(
-        noted(&cluster, TWO, "is copying").last(),
+        cluster.notes_of(TWO, "is copying").last(),
         Some(&"broker 2 is copying a snapshot of t-0 from broker 1, up to entry 40")
     );
     assert_eq!(cluster.nodes[&TWO].broker.status().copies_refused, 0, "what is late is no lie");
@@ -70,7 +70,7 @@ fn only_a_newer_offer_takes_the_place_of_one_that_is_being_copied() {
     ];
     assert!(lies.iter().all(|lie| !takes(&mut cluster, "t", 70, lie)));
     assert_eq!(cluster.nodes[&TWO].broker.status().copies_refused, 2);
-    assert_eq!(noted(&cluster, TWO, "invalid snapshot message for t-0 from broker 1").len(), 2);
+    assert_eq!(cluster.note_count(TWO, "invalid snapshot message for t-0 from broker 1"), 2);
     // Nor is a broker heard that is no replica of the group.
     create(&mut cluster, "u", &[1, 2], &[]);
     say(&mut cluster, (THREE, TWO), "u", Index(1), SnapshotBody::HowCompacted);
@@ -127,7 +127,7 @@ fn a_long_copy_is_told_in_tenths_and_a_short_one_is_not() {
             let SnapshotBody::Pull { file, at, .. } = copy.body else { unreachable!() };
             say(&mut cluster, (ONE, TWO), "t", copy.index, SnapshotBody::Piece { file, at, bytes: piece.clone() });
         }
-        assert_eq!(noted(&cluster, TWO, "is copying t-0:"), told);
+        assert_eq!(cluster.notes_of(TWO, "is copying t-0:"), told);
     }
 }
 
@@ -142,7 +142,7 @@ fn a_copy_that_failed_is_told_once_and_tried_again_when_it_is_offered_again() {
         ticks(&mut cluster, 2 * COPY_RETRY_TICKS);
         let bodies: Vec<_> = said(&cluster, TWO, |_| true).into_iter().map(|it| it.body).collect();
         assert_eq!(
-            (bodies, noted(&cluster, TWO, "aborted the snapshot transfer of t-0").len()),
+            (bodies, cluster.note_count(TWO, "aborted the snapshot transfer of t-0")),
             (vec![SnapshotBody::Failed], failures)
         );
     }
@@ -157,7 +157,7 @@ fn a_copy_is_dropped_without_a_word_when_its_entries_have_come() {
     write(&mut cluster, "t", 1);
     cluster.copies.clear();
     ticks(&mut cluster, 2 * COPY_RETRY_TICKS);
-    assert_eq!((said(&cluster, TWO, |_| true), noted(&cluster, TWO, "aborted")), (vec![], vec![]));
+    assert_eq!((said(&cluster, TWO, |_| true), cluster.notes_of(TWO, "aborted")), (vec![], vec![]));
     assert!(!takes(&mut cluster, "t", last.0 + 1, &offer));
 }
 
@@ -171,7 +171,7 @@ fn a_state_that_cannot_be_read_is_never_installed() {
         let (index, offer) = offer(&cluster, "t");
         let manifest = Manifest::decode(offer.manifest.clone()).expect("it can be read");
         // The state of the machine is the last field of the blob before the parity, and begins with its version.
-        let blob = disk(&mut cluster, ONE).files.get_mut(&manifest.state).expect("it is lent");
+        let blob = cluster.disk(ONE).files.get_mut(&manifest.state).expect("it is lent");
         let len = manifest.state_len as usize;
         let field_before = |tag: u8, end: usize| {
             let begins = |at: &usize| blob[*at] == (tag << 3) + 2 && at + 2 + usize::from(blob[at + 1]) == end;
@@ -183,15 +183,12 @@ fn a_state_that_cannot_be_read_is_never_installed() {
         let before: BTreeSet<FileId> = cluster.nodes[&TWO].disk.files.keys().copied().collect();
         cluster.spoils = |envelope| envelope.copies.retain(|copy| !is_offer(&copy.body));
         assert!(takes(&mut cluster, "t", index.0, &Offer { manifest, ..offer }));
-        assert_eq!(met(&cluster, TWO, coverage::SNAPSHOT_INSTALLED), 0);
+        assert_eq!(cluster.mark_count(TWO, coverage::SNAPSHOT_INSTALLED), 0);
         if newer {
             let why = "the snapshot of t-0 from its leader was written by a newer version of tidelog";
             assert_eq!(cluster.nodes[&TWO].halted, Some(Halt::Newer(why.into())));
         } else {
-            assert_eq!(
-                (&cluster.nodes[&TWO].halted, noted(&cluster, TWO, "cannot read the snapshot").len()),
-                (&None, 1)
-            );
+            assert_eq!((&cluster.nodes[&TWO].halted, cluster.note_count(TWO, "cannot read the snapshot")), (&None, 1));
             assert!(cluster.nodes[&TWO].disk.files.keys().eq(&before), "nothing of it is left");
         }
     }
@@ -245,11 +242,11 @@ fn a_follower_whose_own_part_of_a_segment_is_not_what_it_wrote_copies_all_of_it(
     let mut cluster = three(&[]);
     write(&mut cluster, "t", 2);
     ticks(&mut cluster, 4);
-    let file = files(&cluster, TWO, FileKind::Segment)[0];
-    disk(&mut cluster, TWO).files.get_mut(&file).expect("it is there").flip(500);
+    let file = cluster.files(TWO, FileKind::Segment)[0];
+    cluster.disk(TWO).files.get_mut(&file).expect("it is there").flip(500);
     fall_behind(&mut cluster, &["t"], |_| {});
     until(&mut cluster, |cluster| is_level(cluster, TWO, "t"));
-    assert_eq!(noted(&cluster, TWO, "aborted").len(), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.note_count(TWO, "aborted"), 1, "{:?}", cluster.notes);
 }
 
 #[test]
@@ -260,7 +257,7 @@ fn files_are_installed_only_under_the_term_in_which_they_were_offered() {
     cluster.spoils = |envelope| envelope.copies.retain(|copy| !is_offer(&copy.body));
     assert!(takes(&mut cluster, "t", index.0, &Offer { term: Term(offer.term.0 + 1), ..offer }));
     ticks(&mut cluster, COPY_RETRY_TICKS);
-    assert_eq!((status(&cluster, TWO, "t").checkpoint, noted(&cluster, TWO, "aborted")), (Index(0), vec![]));
+    assert_eq!((status(&cluster, TWO, "t").checkpoint, cluster.notes_of(TWO, "aborted")), (Index(0), vec![]));
 }
 
 #[test]
@@ -303,5 +300,5 @@ fn nothing_is_left_of_a_copy_whose_pieces_were_not_what_was_said() {
     });
     cluster.spoils = loses_copies;
     ticks(&mut cluster, 2);
-    assert_eq!((noted(&cluster, TWO, "aborted").len(), files(&cluster, TWO, FileKind::Segment)), (1, vec![]));
+    assert_eq!((cluster.note_count(TWO, "aborted"), cluster.files(TWO, FileKind::Segment)), (1, vec![]));
 }

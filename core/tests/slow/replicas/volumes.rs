@@ -6,7 +6,6 @@ use tidelog_protocol::id::{FileKind, NodeId};
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
-use crate::support::peers::strict;
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::TestCluster;
 
@@ -16,7 +15,7 @@ const LARGE_VOLUME: usize = 64 * JOURNAL_FILE;
 
 /// Starts brokers with the topics `t` and `u`, on volumes of `size` bytes.
 fn start(nodes: u32, size: usize, configs: &[(&str, &str)], prepare: fn(&mut TestCluster)) -> TestCluster {
-    let mut cluster = strict(nodes, |cluster| {
+    let mut cluster = TestCluster::strict(nodes, |cluster| {
         let settings = &mut cluster.settings;
         settings.journal_file_bytes = JOURNAL_FILE as u64;
         settings.journal_file_bytes_first = JOURNAL_FILE as u64 / 4;
@@ -36,7 +35,7 @@ fn start(nodes: u32, size: usize, configs: &[(&str, &str)], prepare: fn(&mut Tes
 }
 
 fn resize(cluster: &mut TestCluster, node: NodeId, size: usize) {
-    let disk = disk(cluster, node);
+    let disk = cluster.disk(node);
     disk.size = Some(size);
     disk.reports_space = true;
     let space = disk.space().expect("the disk has a size");
@@ -46,14 +45,14 @@ fn resize(cluster: &mut TestCluster, node: NodeId, size: usize) {
 
 /// Takes all free space, as another program would.
 fn fill(cluster: &mut TestCluster, node: NodeId) {
-    let taken = disk(cluster, node).taken();
+    let taken = cluster.disk(node).taken();
     resize(cluster, node, taken);
 }
 
 /// Returns whether a record of `bytes` is appended within a tick.
 fn try_write(cluster: &mut TestCluster, topic: &str, bytes: usize) -> bool {
     let before = status(cluster, ONE, topic).next_offset;
-    let conn = open(cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     cluster.send(ONE, conn, 11, &produce(topic, batch(None, &[&"x".repeat(bytes)], 1)));
     cluster.settle();
     ticks(cluster, 1);
@@ -78,7 +77,7 @@ fn assert_recovers(cluster: &mut TestCluster) {
 }
 
 fn journal_bytes(cluster: &TestCluster) -> usize {
-    files(cluster, ONE, FileKind::Journal).iter().map(|file| cluster.nodes[&ONE].disk.files[file].allocated()).sum()
+    cluster.files(ONE, FileKind::Journal).iter().map(|file| cluster.nodes[&ONE].disk.files[file].allocated()).sum()
 }
 
 const SHORT_RETENTION: &[(&str, &str)] = &[("retention.bytes", "32768")];
@@ -137,28 +136,28 @@ fn gauge_stays_up_while_the_disk_is_full_and_falls_after_a_deletion() {
     write_until_full(&mut cluster, "t");
     for _ in 0..100 {
         cluster.pass(Duration::from_millis(300));
-        assert!(metrics(&cluster, ONE).is_disk_full);
+        assert!(cluster.metrics(ONE).is_disk_full);
     }
     delete(&mut cluster, "t");
     cluster.pass(Duration::from_secs(5));
-    assert!(!metrics(&cluster, ONE).is_disk_full);
+    assert!(!cluster.metrics(ONE).is_disk_full);
 }
 
 #[test]
 fn writes_that_need_space_are_repeated_until_there_is_some() {
     let mut cluster = start(1, LARGE_VOLUME, &[], |_| {});
     assert!((0..5).all(|_| try_write(&mut cluster, "t", KIB)));
-    disk(&mut cluster, ONE).overwrites_need_space = true;
+    cluster.disk(ONE).overwrites_need_space = true;
     resize(&mut cluster, ONE, 1);
     assert!((0..20).all(|_| !try_write(&mut cluster, "t", KIB)));
-    assert!(metrics(&cluster, ONE).is_disk_full);
+    assert!(cluster.metrics(ONE).is_disk_full);
     resize(&mut cluster, ONE, LARGE_VOLUME);
     assert_recovers(&mut cluster);
 
     resize(&mut cluster, ONE, 1);
     cluster.restart(ONE);
     cluster.pass(Duration::from_secs(1));
-    assert!(cluster.nodes[&ONE].broker.status().waiting_for.starts_with("disk space"));
+    assert!(cluster.waiting_for(ONE).starts_with("disk space"));
     resize(&mut cluster, ONE, LARGE_VOLUME);
     assert_recovers(&mut cluster);
     assert_eq!(status(&cluster, ONE, "u").next_offset.0, 20);
@@ -174,10 +173,10 @@ fn full_follower_frees_the_records_that_its_leader_deleted() {
         resize(&mut cluster, THREE, 2 * JOURNAL_FILE);
         assert!((0..220).all(|_| try_write(&mut cluster, "t", 3 * KIB)));
         cluster.pass(Duration::from_secs(2));
-        assert!(!is_level(&cluster, THREE, "t") && metrics(&cluster, THREE).is_disk_full);
+        assert!(!is_level(&cluster, THREE, "t") && cluster.metrics(THREE).is_disk_full);
         delete_records(&mut cluster, -1);
         until(&mut cluster, |cluster| is_level(cluster, THREE, "t"));
-        assert_eq!(met(&cluster, THREE, coverage::DAMAGE_FOUND), 0);
-        until(&mut cluster, |cluster| files(cluster, ONE, FileKind::Segment).is_empty());
+        assert_eq!(cluster.mark_count(THREE, coverage::DAMAGE_FOUND), 0);
+        until(&mut cluster, |cluster| cluster.files(ONE, FileKind::Segment).is_empty());
     }
 }

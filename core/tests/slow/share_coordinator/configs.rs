@@ -9,9 +9,10 @@ use tidelog_protocol::kafka::ErrorCode::*;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::level::FeatureLevel;
 
-use super::{GROUP, OFFSETS, OK, Queues, code, unwrap};
+use super::{GROUP, OFFSETS, OK, Queues};
 use crate::support::codec::unhex;
 use crate::support::controller::{CLUSTER, register};
+use crate::support::requests::{body_of, error_of};
 
 /// Returns a config's value and source.
 fn describe(queues: &mut Queues, group: &str, name: &str) -> (String, i8) {
@@ -19,13 +20,13 @@ fn describe(queues: &mut Queues, group: &str, name: &str) -> (String, i8) {
     let resources =
         vec![DescribeConfigsResource { resource_type: GROUP, resource_name: group.into(), configuration_keys }];
     let request = DescribeConfigsRequest { resources, ..Default::default() };
-    let config = unwrap!(DescribeConfigs, queues.0.request(OFFSETS, 4, request)).results.remove(0).configs.remove(0);
+    let config = body_of!(DescribeConfigs, queues.0.request(OFFSETS, 4, request)).results.remove(0).configs.remove(0);
     (config.value.unwrap(), config.config_source)
 }
 
 fn list(queues: &mut Queues, resource_type: i8) -> Result<Vec<String>, i16> {
     let request = ListConfigResourcesRequest { resource_types: vec![resource_type] };
-    let response = unwrap!(ListConfigResources, queues.0.request(OFFSETS, 1, request));
+    let response = body_of!(ListConfigResources, queues.0.request(OFFSETS, 1, request));
     let names = response.config_resources.into_iter().map(|resource| resource.resource_name);
     if response.error_code == 0 { Ok(names.collect()) } else { Err(response.error_code) }
 }
@@ -93,21 +94,21 @@ fn lower_levels_name_the_upgrade() {
     let (error, message) = queues.configure("g", "share.isolation.level", "read_committed");
     assert!(error == UnsupportedVersion && message.contains("need feature level 10"), "{message}");
     let response = queues.heartbeat("g", "a", 0, &["t"]);
-    assert_eq!(code(response.error_code), UnsupportedVersion);
+    assert_eq!(error_of(response.error_code), UnsupportedVersion);
     assert!(response.error_message.unwrap().contains("need feature level 11"));
     // Admin clients fall back to DescribeGroups after this error.
     let request = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    let group = unwrap!(ConsumerGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
-    assert_eq!((code(group.error_code), &*group.group_id), (UnsupportedVersion, "g"));
+    let group = body_of!(ConsumerGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
+    assert_eq!((error_of(group.error_code), &*group.group_id), (UnsupportedVersion, "g"));
 }
 
 #[test]
 fn consumer_protocol_can_be_turned_off() {
     let mut queues = Queues::new(1, |cluster| cluster.settings.group_protocols.consumer.enabled = false);
     let response =
-        unwrap!(ConsumerGroupHeartbeat, queues.0.request(OFFSETS, 1, ConsumerGroupHeartbeatRequest::default()));
-    assert_eq!(code(response.error_code), UnsupportedVersion);
-    assert!(queues.0.cluster.notes.iter().any(|(_, note)| note.contains("Set group.protocol=classic")));
+        body_of!(ConsumerGroupHeartbeat, queues.0.request(OFFSETS, 1, ConsumerGroupHeartbeatRequest::default()));
+    assert_eq!(error_of(response.error_code), UnsupportedVersion);
+    assert!(queues.0.cluster.has_note("Set group.protocol=classic"));
 }
 
 /// Add files for a new version instead of changing these.

@@ -4,11 +4,12 @@ use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::ErrorCode::*;
 use tidelog_protocol::kafka::messages::*;
 
-use super::{OFFSETS, OK, Queues, assigned, code, unwrap};
+use super::{OFFSETS, OK, Queues, assigned};
+use crate::support::requests::{body_of, error_of};
 
 fn describe(queues: &mut Queues, group: &str) -> DescribedShareGroup {
     let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-    unwrap!(ShareGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0)
+    body_of!(ShareGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0)
 }
 
 /// KAFKA-20742: a record that is produced after a member has its assignment is never skipped.
@@ -84,9 +85,9 @@ fn silent_member_is_removed_and_the_group_stays() {
     queues.join("g", "a", "t");
     queues.0.pass(6_500);
     let request = ListGroupsRequest { types_filter: vec!["share".into()], ..Default::default() };
-    let listed = unwrap!(ListGroups, queues.0.request(OFFSETS, 5, request)).groups.remove(0);
+    let listed = body_of!(ListGroups, queues.0.request(OFFSETS, 5, request)).groups.remove(0);
     assert_eq!([listed.group_type, listed.protocol_type, listed.group_state], ["share", "share", "Empty"]);
-    assert_eq!(code(queues.heartbeat("g", "a", 3, &["t"]).error_code), UnknownMemberId);
+    assert_eq!(error_of(queues.heartbeat("g", "a", 3, &["t"]).error_code), UnknownMemberId);
     assert_eq!(queues.offsets("g"), ["t-0 0+0"]);
 }
 
@@ -106,10 +107,10 @@ fn invalid_heartbeats_change_nothing() {
         ("", "a", 0, &["t"], InvalidRequest),
         ("missing", "a", 1, &["t"], GroupIdNotFound),
     ] {
-        assert_eq!(code(queues.heartbeat(group, member, epoch, topics).error_code), expected, "{member} {epoch}");
+        assert_eq!(error_of(queues.heartbeat(group, member, epoch, topics).error_code), expected, "{member} {epoch}");
     }
     assert_eq!(describe(&mut queues, "g"), before);
-    assert_eq!(code(describe(&mut queues, "missing").error_code), GroupIdNotFound);
+    assert_eq!(error_of(describe(&mut queues, "missing").error_code), GroupIdNotFound);
 }
 
 #[test]
@@ -119,12 +120,12 @@ fn group_of_another_type_is_not_found() {
         let topic =
             OffsetCommitRequestTopic { name: "t".into(), partitions: vec![Default::default()], ..Default::default() };
         let request = OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() };
-        code(unwrap!(OffsetCommit, queues.0.request(OFFSETS, 9, request)).topics[0].partitions[0].error_code)
+        error_of(body_of!(OffsetCommit, queues.0.request(OFFSETS, 9, request)).topics[0].partitions[0].error_code)
     };
     assert_eq!(commit(&mut queues, "classic"), OK);
-    assert_eq!(code(queues.heartbeat("classic", "a", 0, &["t"]).error_code), GroupIdNotFound);
+    assert_eq!(error_of(queues.heartbeat("classic", "a", 0, &["t"]).error_code), GroupIdNotFound);
     assert_eq!(queues.alter("classic", ("t", 0), 0), GroupIdNotFound);
-    assert_eq!(code(describe(&mut queues, "classic").error_code), GroupIdNotFound);
+    assert_eq!(error_of(describe(&mut queues, "classic").error_code), GroupIdNotFound);
     assert_eq!(queues.alter("share", ("t", 0), 0), OK);
     assert_eq!(commit(&mut queues, "share"), GroupIdNotFound);
 }

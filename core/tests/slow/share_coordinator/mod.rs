@@ -8,9 +8,9 @@ use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody};
 
-use crate::support::requests;
+use crate::support::requests::{self, body_of, error_of};
 use crate::support::test_cluster::TestCluster;
-use crate::transactions::support::{Fixture, OFFSETS, OK, code, unwrap};
+use crate::transactions::support::{Fixture, OFFSETS, OK};
 
 /// The type of a group among config resources.
 const GROUP: i8 = 32;
@@ -21,7 +21,7 @@ struct Queues(Fixture);
 impl Queues {
     fn new(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
         let mut fixture = Fixture::new(nodes, prepare);
-        fixture.request_to(NodeId(1), 3, FindCoordinatorRequest { key: "g".into(), ..Default::default() });
+        fixture.cluster.request(NodeId(1), 3, FindCoordinatorRequest { key: "g".into(), ..Default::default() });
         fixture.pass(1_000);
         Self(fixture)
     }
@@ -69,8 +69,8 @@ impl Queues {
         let batch = requests::batch(None, &vec!["job"; records], timestamp);
         let RequestBody::Produce(mut request) = requests::produce(topic, batch) else { unreachable!() };
         request.topic_data[0].partition_data[0].index = index;
-        let response = unwrap!(Produce, self.0.request_to(node, 9, request));
-        assert_eq!(code(response.responses[0].partition_responses[0].error_code), OK);
+        let response = body_of!(Produce, self.0.cluster.request(node, 9, request));
+        assert_eq!(error_of(response.responses[0].partition_responses[0].error_code), OK);
     }
 
     fn heartbeat(&mut self, group: &str, member: &str, epoch: i32, topics: &[&str]) -> ShareGroupHeartbeatResponse {
@@ -81,29 +81,29 @@ impl Queues {
             subscribed_topic_names: Some(topics.iter().map(|topic| (*topic).to_owned()).collect()),
             ..Default::default()
         };
-        unwrap!(ShareGroupHeartbeat, self.0.request(OFFSETS, 1, request))
+        body_of!(ShareGroupHeartbeat, self.0.request(OFFSETS, 1, request))
     }
 
     /// Joins a group, or joins it again, and returns the partition indexes that the member has two seconds later.
     fn join(&mut self, group: &str, member: &str, topic: &str) -> Vec<i32> {
         let joined = self.heartbeat(group, member, 0, &[topic]);
-        assert_eq!(code(joined.error_code), OK);
+        assert_eq!(error_of(joined.error_code), OK);
         self.0.pass(2_000);
         assigned(&self.heartbeat(group, member, joined.member_epoch, &[topic]))
     }
 
     fn leave(&mut self, group: &str, member: &str) {
-        assert_eq!(code(self.heartbeat(group, member, -1, &[]).error_code), OK);
+        assert_eq!(error_of(self.heartbeat(group, member, -1, &[]).error_code), OK);
     }
 
     /// Lists a group's partitions as `TOPIC-INDEX START+LAG`, or with their errors.
     fn offsets(&mut self, group: &str) -> Vec<String> {
         let group = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), ..Default::default() };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-        let group = unwrap!(DescribeShareGroupOffsets, self.0.request(OFFSETS, 1, request)).groups.remove(0);
-        assert_eq!(code(group.error_code), OK);
+        let group = body_of!(DescribeShareGroupOffsets, self.0.request(OFFSETS, 1, request)).groups.remove(0);
+        assert_eq!(error_of(group.error_code), OK);
         let lines = group.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| match code(it.error_code) {
+            topic.partitions.iter().map(|it| match error_of(it.error_code) {
                 OK => format!("{}-{} {}+{}", topic.topic_name, it.partition_index, it.start_offset, it.lag),
                 error => format!("{}-{} {error}", topic.topic_name, it.partition_index),
             })
@@ -119,20 +119,20 @@ impl Queues {
         request.topics.push(AlterShareGroupOffsetsRequestTopic { topic_name: topic.into(), ..Default::default() });
         let partition = AlterShareGroupOffsetsRequestPartition { partition_index: index, start_offset: start };
         request.topics[0].partitions.push(partition);
-        let response = unwrap!(AlterShareGroupOffsets, self.0.request(OFFSETS, 0, request));
-        code(response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code))
+        let response = body_of!(AlterShareGroupOffsets, self.0.request(OFFSETS, 0, request));
+        error_of(response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code))
     }
 
     fn delete_offsets(&mut self, group: &str, topic: &str) -> ErrorCode {
         let mut request = DeleteShareGroupOffsetsRequest { group_id: group.into(), ..Default::default() };
         request.topics.push(DeleteShareGroupOffsetsRequestTopic { topic_name: topic.into() });
-        let response = unwrap!(DeleteShareGroupOffsets, self.0.request(OFFSETS, 0, request));
-        code(response.responses.first().map_or(response.error_code, |topic| topic.error_code))
+        let response = body_of!(DeleteShareGroupOffsets, self.0.request(OFFSETS, 0, request));
+        error_of(response.responses.first().map_or(response.error_code, |topic| topic.error_code))
     }
 
     fn delete(&mut self, group: &str) -> ErrorCode {
         let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
-        code(unwrap!(DeleteGroups, self.0.request(OFFSETS, 2, request)).results[0].error_code)
+        error_of(body_of!(DeleteGroups, self.0.request(OFFSETS, 2, request)).results[0].error_code)
     }
 
     /// Sets a group config, or deletes it if the value is empty. Returns the error and its message.
@@ -142,13 +142,13 @@ impl Queues {
             vec![IncrementalAlterableConfig { name: name.into(), config_operation, value: Some(value.into()) }];
         let resource = IncrementalAlterConfigsResource { resource_type: GROUP, resource_name: group.into(), configs };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let result = unwrap!(IncrementalAlterConfigs, self.0.request(OFFSETS, 1, request)).responses.remove(0);
-        (code(result.error_code), result.error_message.unwrap_or_default())
+        let result = body_of!(IncrementalAlterConfigs, self.0.request(OFFSETS, 1, request)).responses.remove(0);
+        (error_of(result.error_code), result.error_message.unwrap_or_default())
     }
 }
 
 fn assigned(response: &ShareGroupHeartbeatResponse) -> Vec<i32> {
-    assert_eq!(code(response.error_code), OK);
+    assert_eq!(error_of(response.error_code), OK);
     let topics = &response.assignment.as_ref().expect("a full request gets the assignment").topic_partitions;
     topics.iter().flat_map(|topic| topic.partitions.clone()).collect()
 }

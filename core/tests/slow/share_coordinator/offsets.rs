@@ -8,7 +8,7 @@ use tidelog_protocol::kafka::messages::{
 };
 
 use super::{OFFSETS, OK, Queues};
-use crate::transactions::support::unwrap;
+use crate::support::requests::body_of;
 
 #[test]
 fn offsets_change_only_without_members() {
@@ -42,7 +42,7 @@ fn partition_that_is_listed_repeatedly_is_described_once() {
     let group =
         DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: Some(vec![topic.clone(), topic]) };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-    let group = unwrap!(DescribeShareGroupOffsets, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
+    let group = body_of!(DescribeShareGroupOffsets, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
     assert_eq!(partitions.map(|it| (it.start_offset, it.lag)).collect::<Vec<_>>(), [(2, 3)]);
 }
@@ -121,7 +121,7 @@ fn partition_holds_a_limited_number_of_groups() {
     assert_eq!(rejected.error_code, GroupMaxSizeReached.code());
     assert!(rejected.error_message.is_some_and(|it| it.contains("t-0 has 64 share groups")));
     assert_eq!(queues.join("joined", "other", "missing"), [0; 0]);
-    assert!(queues.0.cluster.notes.iter().any(|(_, note)| note.contains("has 64 share groups")));
+    assert!(queues.0.cluster.has_note("has 64 share groups"));
     assert_eq!(queues.delete("0"), OK);
     assert_eq!(queues.join("joined", "a", "t"), [0]);
     assert_eq!(queues.offsets("altered"), [""; 0]);

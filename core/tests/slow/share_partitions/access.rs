@@ -7,6 +7,7 @@ use tidelog_protocol::security::{ANONYMOUS, AclOperation, ResourceType};
 
 use super::support::*;
 use crate::support::disk::writes_journal;
+use crate::support::requests::body_of;
 
 fn log_in(queue: &mut Queue, id: &str, principal: &str) -> Member {
     let member = queue.member(id);
@@ -77,7 +78,7 @@ fn acquired_records_are_not_sent_after_the_acl_is_deleted() {
     assert_eq!(queue.wait(&mut member, 1, &[]), "pending");
     queue.cluster.release_disk_commands();
     assert_eq!(queue.response(&member), "TOPIC_AUTHORIZATION_FAILED");
-    queue.take_response(admin.conn);
+    queue.cluster.take_response(admin.conn);
     assert_eq!(queue.fetch(&mut admin, 1, &[]), "0-0x1");
     assert_eq!(queue.acknowledge(&mut member, &[(0, 0, &[ACCEPT])]), "TOPIC_AUTHORIZATION_FAILED");
 }
@@ -109,8 +110,8 @@ fn fetch_above_its_quota_acquires_nothing() {
     assert_eq!(queue.fetch(&mut a, 10, &[]), "0-0x1");
     let request = b.waiting_fetch(10, &[]);
     queue.send(&b, request);
-    let response = queue.take_response(b.conn).expect("a throttled fetch does not wait");
-    assert!((1_000..1_200).contains(&unwrap!(ShareFetch, response.clone()).throttle_time_ms), "{response:?}");
+    let response = queue.cluster.take_response(b.conn).expect("a throttled fetch does not wait");
+    assert!((1_000..1_200).contains(&body_of!(ShareFetch, response.clone()).throttle_time_ms), "{response:?}");
     assert_eq!(summary(response), "");
     queue.pass(1_200);
     assert_eq!(queue.fetch(&mut b, 10, &[]), "1-1x1");

@@ -13,7 +13,7 @@ fn only_released_records_are_delivered_again() {
     assert_eq!(queue.wait(&mut b, 5, &[]), "pending");
     assert_eq!(queue.acknowledge(&mut a, &[(0, 4, &[ACCEPT, RELEASE, REJECT, 0, RELEASE])]), "");
     assert_eq!(queue.response(&b), "1-1x2 4-4x2");
-    let metrics = queue.metrics(NodeId(1));
+    let metrics = queue.cluster.metrics(NodeId(1));
     let counted = metrics.share_partitions;
     assert_eq!(
         [counted.delivered, counted.redelivered, counted.accepted, counted.released, counted.rejected],
@@ -109,7 +109,7 @@ fn failing_records_come_in_smaller_groups_and_are_reported_at_the_delivery_limit
     queue.configure("share.delivery.count.limit", "2");
     assert_eq!(queue.fetch(&mut member, 4, &[]), "");
     assert_eq!(queue.cluster.log, ["g [o0..=o0]", "g [o1..=o1]", "g [o2..=o3]"]);
-    assert_eq!(queue.metrics(NodeId(1)).share_partitions.delivery_limit_reached, 4);
+    assert_eq!(queue.cluster.metrics(NodeId(1)).share_partitions.delivery_limit_reached, 4);
     assert_eq!(queue.progress(), (4, 0));
 }
 

@@ -7,7 +7,7 @@ use tidelog_protocol::time::Timestamp;
 
 use super::support::*;
 use crate::support::disk::writes_journal;
-use crate::support::requests::start_at;
+use crate::support::requests::{body_of, error_of, start_at};
 use crate::transactions::support::OFFSETS;
 
 #[test]
@@ -145,7 +145,7 @@ fn read_committed_group_skips_aborted_records_and_waits_for_open_transactions() 
     queue.end(aborting, false).unwrap();
     let mut member = queue.member("a");
     assert_eq!(queue.wait(&mut member, 10, &[]), "pending");
-    let conn = queue.connect(NodeId(1));
+    let conn = queue.cluster.connect_to(NodeId(1));
     queue.cluster.send(NodeId(1), conn, 3, &committing.end_request(true).into());
     assert_eq!(queue.response(&member), "3-3x1");
     assert_eq!(queue.acknowledge(&mut member, &[(3, 3, &[ACCEPT])]), "");
@@ -170,7 +170,7 @@ fn retention_archives_held_records_whatever_is_in_flight() {
     let [mut a, mut b] = ["a", "b"].map(|id| queue.member(id));
     assert_eq!(queue.fetch(&mut a, 4, &[]), "0-3x1");
     queue.cluster.slow = writes_journal;
-    let conn = queue.connect(NodeId(1));
+    let conn = queue.cluster.connect_to(NodeId(1));
     queue.cluster.send(NodeId(1), conn, 2, &start_at(2).into());
     assert_eq!(queue.acknowledge(&mut a, &[(0, 3, &[RELEASE])]), "pending");
     assert_eq!(queue.wait(&mut b, 4, &[]), "pending");
@@ -234,8 +234,8 @@ fn start_offset_is_fixed_before_a_member_gets_its_assignment() {
             ..Default::default()
         };
         let is_assigned = (0..20).any(|_| {
-            let response = unwrap!(ShareGroupHeartbeat, queue.request(OFFSETS, 1, heartbeat.clone()));
-            assert_eq!(code(response.error_code), OK);
+            let response = body_of!(ShareGroupHeartbeat, queue.request(OFFSETS, 1, heartbeat.clone()));
+            assert_eq!(error_of(response.error_code), OK);
             heartbeat.member_epoch = response.member_epoch;
             let is_assigned = response.assignment.is_some_and(|it| !it.topic_partitions.is_empty());
             queue.pass(if is_assigned { 0 } else { 200 });

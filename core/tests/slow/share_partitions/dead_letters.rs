@@ -88,7 +88,7 @@ fn letters(queue: &mut Queue) -> Vec<String> {
 
 fn metrics(queue: &mut Queue) -> SharePartitionMetrics {
     let leader = queue.leader("t");
-    queue.metrics(leader).share_partitions
+    queue.cluster.metrics(leader).share_partitions
 }
 
 #[track_caller]

@@ -7,7 +7,7 @@ use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::hosted::HostedClient;
-use crate::support::requests::{batch, produce};
+use crate::support::requests::{batch, body_of, produce};
 
 /// Leaves records 0 and 1 accepted, 2 available after one delivery, and 3 with the member `a`.
 fn deliver_some(queue: &mut Queue) -> Member {
@@ -71,7 +71,7 @@ fn member_acknowledges_at_the_new_leader_and_old_locks_do_not_stop_the_group() {
     queue.pass(500);
     let request = old.fetch(1, &[]);
     queue.send(&old, request);
-    let response = unwrap!(ShareFetch, queue.take_response(old.conn).expect("a follower responds at once"));
+    let response = body_of!(ShareFetch, queue.cluster.take_response(old.conn).expect("a follower responds at once"));
     assert_eq!(response.responses[0].partitions[0].current_leader.leader_id, new.node.0.cast_signed());
     assert_eq!(response.node_endpoints[0].host, format!("host{}", new.node));
 }
@@ -159,10 +159,10 @@ fn lost_state_is_initialized_again_if_the_client_times_out_first() {
 fn full_disk_stops_members_until_there_is_space() {
     let mut queue = Queue::new(1, |_| {});
     let mut member = deliver_some(&mut queue);
-    queue.cluster.nodes.get_mut(&member.node).expect("the broker runs").disk.full = true;
+    queue.cluster.disk(member.node).full = true;
     let is_full = (0..500).any(|_| {
         let request = produce("u", batch(None, &[&"x".repeat(2_000)], 1));
-        unwrap!(Produce, queue.request("u", 9, request)).responses[0].partition_responses[0].error_code != 0
+        body_of!(Produce, queue.request("u", 9, request)).responses[0].partition_responses[0].error_code != 0
     });
     assert!(is_full);
     let errors = (0..2_000).map(|_| queue.acknowledge(&mut member, &[(3, 3, &[RENEW])])).find(|it| !it.is_empty());
@@ -170,7 +170,7 @@ fn full_disk_stops_members_until_there_is_space() {
     queue.pass(100);
     assert_eq!(queue.wait(&mut member, 1, &[(3, 3, &[ACCEPT])]), "ack:KAFKA_STORAGE_ERROR KAFKA_STORAGE_ERROR");
     queue.pass(LOCK_MS + 100);
-    queue.cluster.nodes.get_mut(&member.node).expect("the broker runs").disk.full = false;
+    queue.cluster.disk(member.node).full = false;
     queue.pass(2_000);
     assert_eq!(queue.wait(&mut member, 2, &[]), "2-3x2");
 }
@@ -180,7 +180,7 @@ fn deletion_of_the_topic_ends_waiting_fetches() {
     let mut queue = Queue::with_batches(&[1]);
     let mut member = queue.member("a");
     assert_eq!([queue.fetch(&mut member, 1, &[]), queue.wait(&mut member, 1, &[])], ["0-0x1", "pending"]);
-    let conn = queue.connect(member.node);
+    let conn = queue.cluster.connect_to(member.node);
     let request = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() };
     queue.cluster.send(member.node, conn, 5, &request.into());
     assert_eq!(queue.response(&member), "UNKNOWN_TOPIC_ID");

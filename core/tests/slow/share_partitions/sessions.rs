@@ -55,7 +55,7 @@ fn end_of_a_session_releases_its_records() {
     assert_eq!(queue.fetch(&mut member, 2, &[]), "0-1x2");
     member.epoch = -1;
     assert_eq!(queue.acknowledge(&mut member, &[(0, 0, &[ACCEPT])]), "");
-    assert_eq!(queue.metrics(NodeId(1)).share_partitions.sessions, 0);
+    assert_eq!(queue.cluster.metrics(NodeId(1)).share_partitions.sessions, 0);
     assert_eq!(queue.fetch(&mut member, 2, &[]), "1-1x3");
 
     let mut forgetting = member.waiting_fetch(2, &[]);

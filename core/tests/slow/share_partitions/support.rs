@@ -10,10 +10,10 @@ use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
-use crate::support::requests::{batch, produce};
+use crate::support::requests::{batch, body_of, error_of, produce};
 use crate::support::test_cluster::{Seen, TestCluster};
+pub(super) use crate::transactions::support::OK;
 use crate::transactions::support::{Fixture, OFFSETS};
-pub(super) use crate::transactions::support::{OK, code, unwrap};
 
 pub(super) const ACCEPT: i8 = 1;
 pub(super) const RELEASE: i8 = 2;
@@ -89,13 +89,13 @@ impl Member {
 /// counts. Asserts that every batch in it has an acquired record, and every acquired range a batch.
 pub(super) fn summary(response: ResponseBody) -> String {
     let mut words = Vec::new();
-    let error = |error: i16| (error != 0).then(|| code(error).name().to_owned());
+    let error = |error: i16| (error != 0).then(|| error_of(error).name().to_owned());
     if let ResponseBody::ShareAcknowledge(response) = response {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         words.extend(partitions.map(|it| it.error_code).chain([response.error_code]).filter_map(error));
         return words.join(" ");
     }
-    let response = unwrap!(ShareFetch, response);
+    let response = body_of!(ShareFetch, response);
     words.extend(error(response.error_code));
     for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
         words.extend(error(partition.acknowledge_error_code).map(|name| format!("ack:{name}")));
@@ -141,7 +141,7 @@ impl Queue {
             prepare(cluster);
         }));
         let find = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
-        queue.request_to(NodeId(1), 3, find);
+        queue.cluster.request(NodeId(1), 3, find);
         queue
     }
 
@@ -167,7 +167,7 @@ impl Queue {
         let partition = AlterShareGroupOffsetsRequestPartition { start_offset: offset, ..Default::default() };
         let topic = AlterShareGroupOffsetsRequestTopic { topic_name: topic.into(), partitions: vec![partition] };
         let request = AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![topic] };
-        let response = unwrap!(AlterShareGroupOffsets, self.request(OFFSETS, 0, request));
+        let response = body_of!(AlterShareGroupOffsets, self.request(OFFSETS, 0, request));
         assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, 0), "{response:?}");
     }
 
@@ -176,7 +176,7 @@ impl Queue {
         let topic = DescribeShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions: vec![0] };
         let group = DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: Some(vec![topic]) };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-        let response = unwrap!(DescribeShareGroupOffsets, self.request(OFFSETS, 1, request));
+        let response = body_of!(DescribeShareGroupOffsets, self.request(OFFSETS, 1, request));
         let partition = &response.groups[0].topics[0].partitions[0];
         (partition.start_offset, partition.lag)
     }
@@ -201,7 +201,7 @@ impl Queue {
         let resources =
             vec![IncrementalAlterConfigsResource { resource_type, resource_name: resource.into(), configs }];
         let response = self.request("t", 1, IncrementalAlterConfigsRequest { resources, validate_only: false });
-        let result = unwrap!(IncrementalAlterConfigs, response).responses.remove(0);
+        let result = body_of!(IncrementalAlterConfigs, response).responses.remove(0);
         (result.error_code != 0).then(|| result.error_message.unwrap_or_default())
     }
 
@@ -217,9 +217,9 @@ impl Queue {
     /// Keeps the responses that have arrived for members.
     pub(super) fn append_batch(&mut self, topic: &str, batch: bytes::Bytes) {
         let node = self.leader(topic);
-        let conn = self.connect(node);
+        let conn = self.cluster.connect_to(node);
         self.cluster.send(node, conn, 9, &produce(topic, batch));
-        let response = unwrap!(Produce, self.take_response(conn).expect("the cluster has settled"));
+        let response = body_of!(Produce, self.cluster.take_response(conn).expect("the cluster has settled"));
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
 
@@ -230,21 +230,16 @@ impl Queue {
     /// Connects a member to the leader of `t`.
     pub(super) fn member(&mut self, id: &str) -> Member {
         let node = self.leader("t");
-        Member { id: id.into(), node, conn: self.connect(node), epoch: 0, topic: self.topic_id("t") }
+        Member { id: id.into(), node, conn: self.cluster.connect_to(node), epoch: 0, topic: self.topic_id("t") }
     }
 
     pub(super) fn send(&mut self, member: &Member, request: impl Into<RequestBody>) {
         self.cluster.send(member.node, member.conn, 2, &request.into());
     }
 
-    pub(super) fn take_response(&mut self, conn: ConnId) -> Option<ResponseBody> {
-        let position = self.cluster.answers.iter().position(|(_, to, _)| *to == conn)?;
-        Some(self.cluster.answers.remove(position).2.body)
-    }
-
     /// Returns the summary of the member's next response, or `pending`.
     pub(super) fn response(&mut self, member: &Member) -> String {
-        self.take_response(member.conn).map_or("pending".into(), summary)
+        self.cluster.take_response(member.conn).map_or("pending".into(), summary)
     }
 
     /// Sends a request, and returns its response if that needs no time to pass.

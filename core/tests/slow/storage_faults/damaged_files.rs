@@ -2,23 +2,16 @@
 //! replicas have.
 
 use tidelog_broker::coverage;
-use tidelog_broker::effect::Input;
 use tidelog_broker::halt::Halt;
 use tidelog_broker::peer_protocol::{Envelope, SnapshotBody};
 use tidelog_protocol::id::{ConnId, FileId, FileKind, NodeId};
-use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest, MetadataRequest, PartitionData};
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::{MetadataRequest, PartitionData};
 use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;
-use crate::support::test_cluster::TestCluster;
-
-const ONE: NodeId = NodeId(1);
-
-fn files(disk: &MemoryDisk, kind: FileKind) -> Vec<FileId> {
-    disk.files.keys().copied().filter(|file| file.kind() == kind).collect()
-}
+use crate::support::test_cluster::{ONE, TestCluster};
 
 fn corrupt(cluster: &TestCluster, node: NodeId) -> String {
     match &cluster.nodes[&node].halted {
@@ -34,34 +27,26 @@ fn create(cluster: &mut TestCluster, replicas: i16) {
     cluster.pass(Duration::from_secs(1));
 }
 
-fn delete(cluster: &mut TestCluster) {
-    let conn = cluster.open(ONE, 2_000);
-    let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
-    let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
-    let ResponseBody::DeleteTopics(response) = cluster.ask(ONE, conn, 6, request) else { panic!("another answer") };
-    assert_eq!(response.responses[0].error_code, 0);
-}
-
 fn try_produce(cluster: &mut TestCluster, node: NodeId, conn: ConnId) -> i16 {
     cluster.produce(node, conn, "t", batch(None, &["x".repeat(30_000).as_str()], 1)).error_code
 }
 
 fn produce(cluster: &mut TestCluster, count: usize) {
     let node = cluster.leader();
-    let conn = cluster.open(node, 1_000 + cluster.nodes[&node].next_request);
+    let conn = cluster.connect_to(node);
     for _ in 0..count {
         assert_eq!(try_produce(cluster, node, conn), 0);
     }
 }
 
 fn fetch(cluster: &mut TestCluster, node: NodeId, at: i64) -> PartitionData {
-    let conn = cluster.open(node, 1_000 + cluster.nodes[&node].next_request);
+    let conn = cluster.connect_to(node);
     cluster.fetch(node, conn, "t", at, 100)
 }
 
 /// Destroys the state of a checkpoint: of the partition, which says more, or else of the controller.
 fn spoil_state(disk: &mut MemoryDisk, partition: bool) {
-    let states = files(disk, FileKind::State);
+    let states = disk.files_of(FileKind::State);
     let most = *states.iter().max_by_key(|file| disk.files[file].len()).expect("there are some");
     let spoilt: Vec<FileId> = states.into_iter().filter(|file| (*file == most) == partition).collect();
     assert!(!spoilt.is_empty());
@@ -70,33 +55,9 @@ fn spoil_state(disk: &mut MemoryDisk, partition: bool) {
     }
 }
 
-/// Reads every record from the beginning, from the leader. Gives how many there are.
-fn read_all(cluster: &mut TestCluster) -> i64 {
-    let node = cluster.leader();
-    let (mut at, end) = (0, cluster.partition(node).next_offset.0);
-    while at < end {
-        let partition = fetch(cluster, node, at);
-        assert_eq!(partition.error_code, 0, "at {at}");
-        let records = partition.records.map_or(Vec::new(), |records| records.0.concat());
-        let mut rest = records.as_slice();
-        assert!(!rest.is_empty(), "offset {at} can be read");
-        while !rest.is_empty() {
-            assert_eq!(i64::from_be_bytes(rest[..8].try_into().expect("eight bytes")), at);
-            at += 1;
-            rest = &rest[12 + u32::from_be_bytes(rest[8..12].try_into().expect("four bytes")) as usize..];
-        }
-    }
-    at
-}
-
-fn met(cluster: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
-    cluster.marks.get(&(node, mark)).copied().unwrap_or(0)
-}
-
 /// Three brokers with five megabytes in one partition; gives a follower of it.
 fn laden() -> (TestCluster, NodeId) {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     create(&mut cluster, 3);
     produce(&mut cluster, 150);
     cluster.pass(Duration::from_secs(1));
@@ -107,14 +68,14 @@ fn laden() -> (TestCluster, NodeId) {
 
 fn has_healed(cluster: &mut TestCluster, node: NodeId) {
     for _ in 0..50 {
-        if met(cluster, node, coverage::HEALED) > 0 {
+        if cluster.mark_count(node, coverage::HEALED) > 0 {
             break;
         }
         cluster.pass(Duration::from_millis(200));
     }
-    assert_eq!(met(cluster, node, coverage::HEALED), 1, "{:?}", cluster.notes);
-    assert_eq!(met(cluster, node, coverage::DAMAGE_FOUND), 1, "{:?}", cluster.notes);
-    let told = cluster.notes.iter().filter(|(of, text)| *of == node && text.contains("damaged (")).count();
+    assert_eq!(cluster.mark_count(node, coverage::HEALED), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.mark_count(node, coverage::DAMAGE_FOUND), 1, "{:?}", cluster.notes);
+    let told = cluster.note_count(node, "damaged (");
     assert_eq!(told, 1, "{:?}", cluster.notes);
     produce(cluster, 3);
     cluster.pass(Duration::from_secs(1));
@@ -125,15 +86,15 @@ fn has_healed(cluster: &mut TestCluster, node: NodeId) {
     cluster.restart(node);
     cluster.pass(Duration::from_secs(2));
     cluster.until_leads(node);
-    assert_eq!(read_all(cluster), cluster.partition(node).next_offset.0);
-    assert_eq!(met(cluster, node, coverage::DAMAGE_FOUND), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.read_all(cluster.leader()), cluster.partition(node).next_offset.0);
+    assert_eq!(cluster.mark_count(node, coverage::DAMAGE_FOUND), 1, "{:?}", cluster.notes);
 }
 
 #[test]
 fn a_follower_without_a_segment_heals() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
-    let segment = files(&node.disk, FileKind::Segment)[1];
+    let segment = node.disk.files_of(FileKind::Segment)[1];
     node.disk.files.remove(&segment);
     let replica = node.broker.status().groups[1].replica;
     cluster.start_again(follower, node);
@@ -147,7 +108,7 @@ fn a_follower_with_a_short_segment_or_index_heals() {
     for kind in [FileKind::Segment, FileKind::SegmentIndex] {
         let (mut cluster, follower) = laden();
         let mut node = cluster.stop(follower);
-        let file = files(&node.disk, kind)[0];
+        let file = node.disk.files_of(kind)[0];
         node.disk.files.get_mut(&file).expect("it is there").truncate(10);
         cluster.start_again(follower, node);
         cluster.pass(Duration::from_secs(2));
@@ -159,16 +120,16 @@ fn a_follower_with_a_short_segment_or_index_heals() {
 fn a_follower_without_its_last_segment_heals() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
-    let segment = *files(&node.disk, FileKind::Segment).last().expect("there are some");
+    let segment = *node.disk.files_of(FileKind::Segment).last().expect("there are some");
     node.disk.files.remove(&segment);
     cluster.start_again(follower, node);
     cluster.pass(Duration::from_secs(2));
-    if met(&cluster, follower, coverage::DAMAGE_FOUND) > 0 {
+    if cluster.mark_count(follower, coverage::DAMAGE_FOUND) > 0 {
         has_healed(&mut cluster, follower);
     }
     produce(&mut cluster, 50);
     cluster.until_leads(follower);
-    assert_eq!(read_all(&mut cluster), 200 + i64::from(met(&cluster, follower, coverage::HEALED)) * 3);
+    assert_eq!(cluster.read_all(cluster.leader()), 200 + i64::from(cluster.mark_count(follower, coverage::HEALED)) * 3);
 }
 
 #[test]
@@ -180,7 +141,7 @@ fn a_follower_whose_state_is_damaged_votes_and_acknowledges_until_it_heals() {
     spoil_state(&mut test_node.disk, true);
     cluster.start_again(follower, test_node);
     cluster.pass(Duration::from_secs(2));
-    assert_eq!(met(&cluster, follower, coverage::DAMAGE_FOUND), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.mark_count(follower, coverage::DAMAGE_FOUND), 1, "{:?}", cluster.notes);
     let (first, before) = (cluster.leader(), cluster.partition(follower));
     let third = cluster.nodes.keys().copied().find(|node| ![first, follower].contains(node)).expect("three");
     let away = cluster.stop(third);
@@ -227,7 +188,7 @@ fn a_replica_without_a_state_that_alone_has_all_leads_only_to_hand_over() {
         cluster.pass(Duration::from_secs(1));
     }
     assert_eq!(cluster.leader(), third);
-    assert_eq!(read_all(&mut cluster), 155);
+    assert_eq!(cluster.read_all(cluster.leader()), 155);
     has_healed(&mut cluster, follower);
 }
 
@@ -244,21 +205,20 @@ fn nobody_hands_over_to_a_replica_that_says_it_is_damaged() {
     cluster.loses = loses_offers;
     cluster.start_again(first, test_node);
     cluster.pass(Duration::from_secs(2));
-    let asked = |cluster: &TestCluster, node| met(cluster, node, coverage::PREFERRED_ASKED);
+    let asked = |cluster: &TestCluster, node| cluster.mark_count(node, coverage::PREFERRED_ASKED);
     let before = [second, third].map(|node| asked(&cluster, node));
     // It is the partition's first replica, and would be asked.
     cluster.pass(Duration::from_secs(30));
     assert_eq!((cluster.leader(), asked(&cluster, second)), (second, before[0]));
     // Nor is it asked by one that ends, though it has all, as the other has.
-    cluster.inputs.push_back((second, Input::Stop));
-    cluster.settle();
+    cluster.begin_shutdown(second);
     cluster.pass(Duration::from_millis(400));
     assert!(cluster.nodes[&second].stopped, "before it has waited for long");
     assert!(cluster.partition(third).serving);
     cluster.loses = |_, _, _| false;
     cluster.restart(second);
     cluster.pass(Duration::from_secs(30));
-    assert_eq!(met(&cluster, first, coverage::HEALED), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.mark_count(first, coverage::HEALED), 1, "{:?}", cluster.notes);
     assert_eq!((cluster.leader(), asked(&cluster, third)), (first, before[1] + 1));
 }
 
@@ -284,10 +244,10 @@ fn a_controller_whose_state_is_damaged_heals() {
 #[test]
 fn a_controller_that_heals_does_not_begin_anew_what_was_deleted_since_its_checkpoint() {
     let (mut cluster, follower) = laden();
-    delete(&mut cluster);
+    assert_eq!(cluster.delete_topic(ONE, "t"), 0);
     cluster.pass(Duration::from_secs(1));
     assert!(
-        cluster.nodes.keys().all(|node| met(&cluster, *node, coverage::REPLICA_DROPPED) == 1),
+        cluster.nodes.keys().all(|node| cluster.mark_count(*node, coverage::REPLICA_DROPPED) == 1),
         "{:?}",
         cluster.marks
     );
@@ -296,19 +256,18 @@ fn a_controller_that_heals_does_not_begin_anew_what_was_deleted_since_its_checkp
     spoil_state(&mut test_node.disk, true);
     cluster.start_again(follower, test_node);
     cluster.pass(Duration::from_secs(2));
-    assert_eq!(met(&cluster, follower, coverage::HEALED), 1, "{:?}", cluster.notes);
-    assert_eq!(met(&cluster, follower, coverage::REPLICA_DROPPED), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.mark_count(follower, coverage::HEALED), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.mark_count(follower, coverage::REPLICA_DROPPED), 1, "{:?}", cluster.notes);
     assert!(cluster.nodes.values().all(|test_node| test_node.broker.status().topics == 0));
 }
 
 #[test]
 fn a_single_node_whose_controller_is_damaged_stops() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     create(&mut cluster, 1);
     produce(&mut cluster, 50);
     let mut node = cluster.stop(ONE);
-    for state in files(&node.disk, FileKind::State) {
+    for state in node.disk.files_of(FileKind::State) {
         node.disk.files.get_mut(&state).expect("it is there").fill(1);
     }
     cluster.start_again(ONE, node);
@@ -320,43 +279,42 @@ fn a_single_node_whose_controller_is_damaged_stops() {
 fn a_leader_whose_batch_is_damaged_hands_over_and_heals() {
     let (mut cluster, _) = laden();
     let first = cluster.leader();
-    let file = files(&cluster.nodes[&first].disk, FileKind::Segment)[0];
+    let file = cluster.nodes[&first].disk.files_of(FileKind::Segment)[0];
     // It was looked at when it was whole, and is in memory no more.
-    let disk = &mut cluster.nodes.get_mut(&first).expect("it lives").disk;
+    let disk = cluster.disk(first);
     disk.files.get_mut(&file).expect("it is there")[500] ^= 1;
     let partition = fetch(&mut cluster, first, 0);
     assert_eq!(partition.error_code, ErrorCode::KafkaStorageError.code());
     assert!(partition.records.is_none_or(|records| records.0.concat().is_empty()), "no wrong byte");
     cluster.pass(Duration::from_secs(2));
     assert_ne!(cluster.leader(), first, "another leads");
-    assert_eq!(read_all(&mut cluster), 150);
+    assert_eq!(cluster.read_all(cluster.leader()), 150);
     has_healed(&mut cluster, first);
 }
 
 #[test]
 fn the_only_replica_of_a_partition_refuses_and_others_go_on() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
     create(&mut cluster, 1);
     produce(&mut cluster, 50);
     let conn = cluster.open(ONE, 5);
     assert_eq!(cluster.create(ONE, conn, ("u", 1, 1), &[]), 0);
     cluster.pass(Duration::from_secs(1));
     let mut node = cluster.stop(ONE);
-    let before = files(&node.disk, FileKind::Segment);
+    let before = node.disk.files_of(FileKind::Segment);
     spoil_state(&mut node.disk, true);
     cluster.start_again(ONE, node);
     cluster.pass(Duration::from_secs(2));
     cluster.ready();
-    assert!(cluster.notes.iter().any(|(_, text)| text.contains("there is no other replica")), "{:?}", cluster.notes);
+    assert!(cluster.has_note("there is no other replica"), "{:?}", cluster.notes);
     assert_eq!(fetch(&mut cluster, ONE, 0).error_code, ErrorCode::KafkaStorageError.code());
     let conn = cluster.open(ONE, 6);
     assert_eq!(try_produce(&mut cluster, ONE, conn), ErrorCode::KafkaStorageError.code());
-    assert_eq!(files(&cluster.nodes[&ONE].disk, FileKind::Segment), before, "nothing of it is removed");
+    assert_eq!(cluster.nodes[&ONE].disk.files_of(FileKind::Segment), before, "nothing of it is removed");
     // Until its topic is deleted.
-    delete(&mut cluster);
+    assert_eq!(cluster.delete_topic(ONE, "t"), 0);
     cluster.assert_files_accounted_for(ONE);
-    assert_eq!(files(&cluster.nodes[&ONE].disk, FileKind::Segment), []);
+    assert_eq!(cluster.nodes[&ONE].disk.files_of(FileKind::Segment), []);
 }
 
 #[test]
@@ -368,8 +326,8 @@ fn a_follower_without_a_state_that_was_away_for_long_takes_files_and_clears_the_
     produce(&mut cluster, 300);
     cluster.start_again(follower, node);
     cluster.pass(Duration::from_secs(5));
-    assert_eq!(met(&cluster, follower, coverage::HEALED), 0);
-    assert!(met(&cluster, follower, coverage::SNAPSHOT_INSTALLED) > 0);
+    assert_eq!(cluster.mark_count(follower, coverage::HEALED), 0);
+    assert!(cluster.mark_count(follower, coverage::SNAPSHOT_INSTALLED) > 0);
     cluster.assert_files_accounted_for(follower);
 }
 
@@ -377,7 +335,7 @@ fn a_follower_without_a_state_that_was_away_for_long_takes_files_and_clears_the_
 fn a_flipped_bit_is_found_before_anybody_reads_it() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
-    let file = files(&node.disk, FileKind::Segment)[0];
+    let file = node.disk.files_of(FileKind::Segment)[0];
     node.disk.files.get_mut(&file).expect("it is there")[700_000] ^= 4;
     cluster.start_again(follower, node);
     cluster.pass(Duration::from_secs(2));
@@ -388,7 +346,7 @@ fn a_flipped_bit_is_found_before_anybody_reads_it() {
 fn a_flipped_bit_of_an_index_is_found_before_anybody_looks_there() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
-    let file = files(&node.disk, FileKind::SegmentIndex)[0];
+    let file = node.disk.files_of(FileKind::SegmentIndex)[0];
     node.disk.files.get_mut(&file).expect("it is there")[3] ^= 4;
     cluster.start_again(follower, node);
     cluster.pass(Duration::from_secs(2));
@@ -401,17 +359,17 @@ fn damage_that_is_found_after_other_damage_was_healed_heals_too() {
     for healed in 1..=2 {
         let mut node = cluster.stop(follower);
         cluster.lose(follower);
-        let segments = files(&node.disk, FileKind::Segment);
+        let segments = node.disk.files_of(FileKind::Segment);
         match healed {
             1 => drop(node.disk.files.remove(&segments[0])),
             _ => node.disk.files.get_mut(&segments[1]).expect("it is there")[700_000] ^= 4,
         }
         cluster.start_again(follower, node);
         cluster.pass(Duration::from_secs(10));
-        assert_eq!(met(&cluster, follower, coverage::HEALED), healed, "{:?}", cluster.notes);
+        assert_eq!(cluster.mark_count(follower, coverage::HEALED), healed, "{:?}", cluster.notes);
     }
     cluster.until_leads(follower);
-    assert_eq!(read_all(&mut cluster), 150);
+    assert_eq!(cluster.read_all(cluster.leader()), 150);
 }
 
 #[test]
@@ -422,18 +380,18 @@ fn a_leader_that_lends_damaged_files_finds_out_and_another_lends() {
     produce(&mut cluster, 60);
     cluster.pass(Duration::from_secs(1));
     // The scrub of this life is over.
-    let file = files(&cluster.nodes[&first].disk, FileKind::Segment)[0];
-    cluster.nodes.get_mut(&first).expect("it lives").disk.files.get_mut(&file).expect("it is there")[700_000] ^= 4;
+    let file = cluster.nodes[&first].disk.files_of(FileKind::Segment)[0];
+    cluster.disk(first).files.get_mut(&file).expect("it is there")[700_000] ^= 4;
     // What it has is of no use: it needs all.
     for kind in [FileKind::Segment, FileKind::SegmentIndex] {
-        for file in files(&behind.disk, kind) {
+        for file in behind.disk.files_of(kind) {
             behind.disk.files.remove(&file);
         }
     }
     cluster.start_again(follower, behind);
     cluster.pass(Duration::from_secs(2));
     cluster.pass(Duration::from_secs(10));
-    assert_eq!(met(&cluster, first, coverage::HEALED), 1, "{:?}", cluster.notes);
+    assert_eq!(cluster.mark_count(first, coverage::HEALED), 1, "{:?}", cluster.notes);
     cluster.until_leads(follower);
-    assert_eq!(read_all(&mut cluster), 210);
+    assert_eq!(cluster.read_all(cluster.leader()), 210);
 }

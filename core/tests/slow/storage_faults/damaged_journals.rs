@@ -6,33 +6,20 @@ use tidelog_broker::coverage;
 use tidelog_broker::formation::Message;
 use tidelog_broker::halt::Halt;
 use tidelog_broker::peer_protocol::Envelope;
-use tidelog_protocol::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, RaftGroupId, ReplicaId};
-use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::id::{DirectoryId, FileId, FileKind, NodeId, RaftGroupId, ReplicaId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;
-use crate::support::test_cluster::TestCluster;
-
-const ONE: NodeId = NodeId(1);
-const TWO: NodeId = NodeId(2);
-const THREE: NodeId = NodeId(3);
-
-fn files(disk: &MemoryDisk, kind: FileKind) -> Vec<FileId> {
-    disk.files.keys().copied().filter(|file| file.kind() == kind).collect()
-}
+use crate::support::test_cluster::{ONE, THREE, TWO, TestCluster};
 
 /// The journal file that was opened last.
 fn newest(disk: &MemoryDisk) -> FileId {
     let sequence =
         |file: &FileId| disk.files[file].get(56..64).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight")));
-    files(disk, FileKind::Journal).into_iter().max_by_key(sequence).expect("there is one")
-}
-
-fn met(cluster: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
-    cluster.marks.get(&(node, mark)).copied().unwrap_or(0)
+    disk.files_of(FileKind::Journal).into_iter().max_by_key(sequence).expect("there is one")
 }
 
 /// Which replica a broker is in each group.
@@ -54,14 +41,10 @@ fn without_outlines() -> TestCluster {
 
 fn laden_from(mut cluster: TestCluster, topics: &[&str]) -> TestCluster {
     cluster.settings.checkpoint_bytes = 256;
-    for node in [ONE, TWO, THREE] {
-        cluster.start(node, MemoryDisk::default(), 1);
-    }
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     load(&mut cluster, topics);
     let disk = &cluster.nodes[&TWO].disk;
-    let made = [FileKind::Segment, FileKind::State].map(|kind| files(disk, kind).len());
+    let made = [FileKind::Segment, FileKind::State].map(|kind| disk.files_of(kind).len());
     assert!(made.iter().all(|made| *made >= topics.len()), "{made:?}");
     cluster
 }
@@ -80,31 +63,22 @@ fn load(cluster: &mut TestCluster, topics: &[&str]) {
 
 /// Creates a topic of one partition, and gives its group.
 fn create(cluster: &mut TestCluster, topic: &str, replicas: i16) -> RaftGroupId {
-    let conn = open(cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     assert_eq!(cluster.create(ONE, conn, (topic, 1, replicas), &[]), 0);
     cluster.pass(Duration::from_secs(1));
     cluster.nodes[&ONE].broker.inspect().topic(topic).expect("it is known").1[0]
 }
 
 fn delete(cluster: &mut TestCluster, topic: &str) {
-    let conn = open(cluster, ONE);
-    let topics = vec![DeleteTopicState { name: Some(topic.into()), ..DeleteTopicState::default() }];
-    let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
-    let ResponseBody::DeleteTopics(response) = cluster.ask(ONE, conn, 6, request) else { panic!("another answer") };
-    assert_eq!(response.responses[0].error_code, 0);
+    assert_eq!(cluster.delete_topic(ONE, topic), 0);
     cluster.pass(Duration::from_secs(1));
-}
-
-/// A connection of which no request was sent yet.
-fn open(cluster: &mut TestCluster, node: NodeId) -> ConnId {
-    cluster.open(node, 1_000 + cluster.nodes[&node].next_request)
 }
 
 /// Writes a record to the leader.
 fn produce(cluster: &mut TestCluster, topic: &str, value: &str) {
     for _ in 0..50 {
         for node in cluster.nodes.keys().copied().collect::<Vec<_>>() {
-            let conn = open(cluster, node);
+            let conn = cluster.connect_to(node);
             match cluster.produce(node, conn, topic, batch(None, &[value], 1)).error_code {
                 0 => return,
                 code => assert_eq!(code, ErrorCode::NotLeaderOrFollower.code()),
@@ -118,7 +92,7 @@ fn produce(cluster: &mut TestCluster, topic: &str, value: &str) {
 /// How many records of a topic the leader has, from the first.
 fn count(cluster: &mut TestCluster, topic: &str) -> i64 {
     for node in cluster.nodes.keys().copied().collect::<Vec<_>>() {
-        let conn = open(cluster, node);
+        let conn = cluster.connect_to(node);
         let partition = cluster.fetch(node, conn, topic, 0, 100);
         if partition.error_code == 0 {
             return partition.high_watermark;
@@ -160,7 +134,7 @@ fn a_broker_whose_journal_vanished_becomes_other_replicas_of_everything() {
     assert_eq!(before.len(), 3);
     assert!(before.iter().zip(&after).all(|(was, is)| was.0 == is.0 && was.1 < is.1), "{before:?} {after:?}");
     for mark in [coverage::SUSPENDED, coverage::CONTROLLER_RENEWED, coverage::REPLICAS_RENEWED] {
-        assert_eq!(met(&cluster, TWO, mark), 1, "{mark}");
+        assert_eq!(cluster.mark_count(TWO, mark), 1, "{mark}");
     }
     assert!(cluster.notes.iter().any(|(of, text)| *of == TWO && text.contains("is missing")), "{:?}", cluster.notes);
     counts(&mut cluster, &["t", "u"]);
@@ -168,7 +142,7 @@ fn a_broker_whose_journal_vanished_becomes_other_replicas_of_everything() {
     // It is over: the next start finds a journal that is whole.
     cluster.restart(TWO);
     cluster.ready();
-    assert_eq!((met(&cluster, TWO, coverage::SUSPENDED), replicas(&cluster, TWO)), (1, after));
+    assert_eq!((cluster.mark_count(TWO, coverage::SUSPENDED), replicas(&cluster, TWO)), (1, after));
     assert_eq!((count(&mut cluster, "t"), count(&mut cluster, "u")), (22, 22));
 }
 
@@ -196,7 +170,7 @@ fn a_journal_that_was_truncated_is_missed() {
         bytes.truncate(len - 512);
     });
     cluster.ready();
-    assert_eq!(met(&cluster, TWO, coverage::SUSPENDED), 1);
+    assert_eq!(cluster.mark_count(TWO, coverage::SUSPENDED), 1);
     counts(&mut cluster, &["t"]);
 }
 
@@ -210,7 +184,7 @@ fn a_file_of_which_only_the_header_is_left_is_no_torn_write() {
             if zeroed { bytes[512..].fill(0) } else { bytes.truncate(512) }
         });
         cluster.ready();
-        assert_eq!(met(&cluster, TWO, coverage::SUSPENDED), 1);
+        assert_eq!(cluster.mark_count(TWO, coverage::SUSPENDED), 1);
         counts(&mut cluster, &["t"]);
     }
 }
@@ -218,12 +192,11 @@ fn a_file_of_which_only_the_header_is_left_is_no_torn_write() {
 #[test]
 fn a_journal_that_was_never_opened_is_not_missed() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     for _ in 0..3 {
         cluster.restart(TWO);
     }
     cluster.ready();
-    assert_eq!(met(&cluster, TWO, coverage::SUSPENDED), 0);
+    assert_eq!(cluster.mark_count(TWO, coverage::SUSPENDED), 0);
 }
 
 /// Wherever a bit flips: what is not suspended is what it was, what is begins anew, and all acknowledged records are there.
@@ -246,7 +219,7 @@ fn a_flipped_bit_costs_the_replicas_whose_groups_stood_there() {
         cluster.ready();
         let after = replicas(&cluster, TWO);
         let renewed = before.iter().zip(&after).filter(|(was, is)| was != is).count();
-        assert_eq!(renewed > 0, met(&cluster, TWO, coverage::SUSPENDED) > 0, "at {at}");
+        assert_eq!(renewed > 0, cluster.mark_count(TWO, coverage::SUSPENDED) > 0, "at {at}");
         partly += usize::from((1..before.len()).contains(&renewed));
         counts(&mut cluster, &["t", "u"]);
         assert_eq!((count(&mut cluster, "t"), count(&mut cluster, "u")), (22, 22), "at {at}");
@@ -296,7 +269,7 @@ fn vanish(disk: &mut MemoryDisk) {
 
 /// The errors with which the second broker answers a Produce and a Fetch.
 fn answers(cluster: &mut TestCluster, topic: &str) -> (i16, i16) {
-    let conn = open(cluster, TWO);
+    let conn = cluster.connect_to(TWO);
     let written = cluster.produce(TWO, conn, topic, batch(None, &["x"], 1)).error_code;
     (written, cluster.fetch(TWO, conn, topic, 0, 100).error_code)
 }
@@ -312,11 +285,7 @@ fn what_has_no_other_replica_stays_suspended_until_it_is_deleted() {
         cluster.ready();
         cluster.pass(Duration::from_secs(1));
         assert_eq!(answers(&mut cluster, &alone), (error, error));
-        assert!(
-            cluster.notes.iter().any(|(_, text)| text.contains("the other replicas are not a majority")),
-            "{:?}",
-            cluster.notes
-        );
+        assert!(cluster.has_note("the other replicas are not a majority"), "{:?}", cluster.notes);
         assert_eq!(count(&mut cluster, "t"), 20);
         cluster.restart(TWO);
     }
@@ -339,7 +308,6 @@ fn what_has_no_other_replica_stays_suspended_until_it_is_deleted() {
 #[test]
 fn of_two_replicas_neither_can_be_made_again() {
     let mut cluster = TestCluster::new(3);
-    cluster.ready();
     let topic = ["a", "b", "c"].into_iter().find(|topic| {
         let group = create(&mut cluster, topic, 2);
         replicas(&cluster, TWO).iter().any(|(of, _)| *of == group)
@@ -350,11 +318,7 @@ fn of_two_replicas_neither_can_be_made_again() {
     cluster.pass(Duration::from_secs(5));
     let error = ErrorCode::KafkaStorageError.code();
     assert_eq!(answers(&mut cluster, topic), (error, error));
-    assert!(
-        cluster.notes.iter().any(|(_, text)| text.contains("the other replicas are not a majority")),
-        "{:?}",
-        cluster.notes
-    );
+    assert!(cluster.has_note("the other replicas are not a majority"), "{:?}", cluster.notes);
     delete(&mut cluster, topic);
     cluster.ready();
 }
@@ -403,11 +367,7 @@ fn what_it_was_once_it_never_is_again_when_the_controller_begins_anew() {
             message.raft.entries.is_empty() || laden == 1
         });
     };
-    for node in [ONE, TWO, THREE] {
-        cluster.start(node, MemoryDisk::default(), 1);
-    }
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     load(&mut cluster, &["t", "gone"]);
     let [group, gone] =
         ["t", "gone"].map(|topic| cluster.nodes[&ONE].broker.inspect().topic(topic).expect("it is known").1[0]);
@@ -420,7 +380,7 @@ fn what_it_was_once_it_never_is_again_when_the_controller_begins_anew() {
     }
     cluster.recovered.clear();
     power_fails(&mut cluster, harm_controller);
-    assert_eq!(met(&cluster, TWO, coverage::CONTROLLER_RENEWED), 2);
+    assert_eq!(cluster.mark_count(TWO, coverage::CONTROLLER_RENEWED), 2);
     let was =
         |of: RaftGroupId| cluster.recovered.iter().filter(move |one| (one.0, one.1) == (TWO, of)).map(|one| one.2);
     assert_eq!(was(group).collect::<Vec<_>>(), [renewed], "what is whole stays what it is");
@@ -433,16 +393,12 @@ fn what_it_was_once_it_never_is_again_when_the_controller_begins_anew() {
 fn damage_in_two_lives_costs_two_ids() {
     let mut cluster = TestCluster::empty(3);
     cluster.settings.append_bytes = 1;
-    for node in [ONE, TWO, THREE] {
-        cluster.start(node, MemoryDisk::default(), 1);
-    }
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     load(&mut cluster, &["t", "u"]);
     power_fails(&mut cluster, vanish);
     let before: Vec<_> = cluster.recovered.iter().filter(|(node, ..)| *node == TWO).copied().collect();
     power_fails(&mut cluster, vanish);
-    assert_eq!(met(&cluster, TWO, coverage::REPLICAS_RENEWED), 2);
+    assert_eq!(cluster.mark_count(TWO, coverage::REPLICAS_RENEWED), 2);
     let after: Vec<_> = cluster.recovered.iter().filter(|(node, ..)| *node == TWO).skip(before.len()).collect();
     assert_eq!(after.len(), 3);
     assert!(after.iter().all(|one| !before.contains(one)), "{before:?} {after:?}");
@@ -467,14 +423,14 @@ fn only_an_answer_to_this_wish_is_believed() {
     ];
     for spoils in to_another_wish {
         cluster.spoils = spoils;
-        let before = met(&cluster, TWO, coverage::CONTROLLER_RENEWED);
+        let before = cluster.mark_count(TWO, coverage::CONTROLLER_RENEWED);
         damage(&mut cluster, vanish);
         cluster.pass(Duration::from_secs(5));
-        assert_eq!(met(&cluster, TWO, coverage::CONTROLLER_RENEWED), before);
+        assert_eq!(cluster.mark_count(TWO, coverage::CONTROLLER_RENEWED), before);
         assert!(!cluster.nodes[&TWO].broker.status().ready);
         cluster.spoils = |_| {};
         cluster.ready();
-        assert_eq!(met(&cluster, TWO, coverage::CONTROLLER_RENEWED), before + 1);
+        assert_eq!(cluster.mark_count(TWO, coverage::CONTROLLER_RENEWED), before + 1);
     }
     counts(&mut cluster, &["t"]);
 }
@@ -482,8 +438,7 @@ fn only_an_answer_to_this_wish_is_believed() {
 #[test]
 fn a_single_node_whose_journal_is_damaged_stops() {
     let mut cluster = TestCluster::new(1);
-    cluster.ready();
-    let conn = open(&mut cluster, ONE);
+    let conn = cluster.connect_to(ONE);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     produce(&mut cluster, "t", "x");
     let mut node = cluster.stop(ONE);

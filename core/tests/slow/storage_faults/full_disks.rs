@@ -3,16 +3,14 @@
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::formation::Membership;
-use tidelog_protocol::id::{ConnId, FileKind, NodeId};
-use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::id::{FileKind, NodeId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;
-use crate::support::test_cluster::TestCluster;
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// A cluster with topics "old", which holds a record, and "new".
@@ -22,11 +20,7 @@ fn filled(nodes: u32) -> TestCluster {
     cluster.settings.journal_file_bytes = 768 * 1024;
     // And a few starts leave half of a first file: beyond that another is asked for, which has no room.
     cluster.settings.journal_file_bytes_first = 96 * 1024;
-    for node in 1..=nodes {
-        cluster.start(NodeId(node), MemoryDisk::default(), 1);
-    }
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     let conn = cluster.open(ONE, 1);
     let replicas = i16::try_from(nodes).expect("few");
     assert_eq!(cluster.create(ONE, conn, ("old", 1, replicas), &[]), 0);
@@ -37,17 +31,11 @@ fn filled(nodes: u32) -> TestCluster {
     cluster
 }
 
-fn conn(cluster: &mut TestCluster, node: NodeId) -> ConnId {
-    // One for each request.
-    let next = cluster.nodes[&node].next_request;
-    cluster.open(node, 1_000 + next)
-}
-
 /// Whether a record can be written, wherever there is a leader.
 fn writes(cluster: &mut TestCluster, topic: &str) -> bool {
     let nodes: Vec<NodeId> = cluster.nodes.keys().copied().collect();
     nodes.into_iter().any(|node| {
-        let conn = conn(cluster, node);
+        let conn = cluster.connect_to(node);
         cluster.produce(node, conn, topic, batch(None, &["x"], 1)).error_code == ErrorCode::None.code()
     })
 }
@@ -56,22 +44,10 @@ fn writes(cluster: &mut TestCluster, topic: &str) -> bool {
 fn reads(cluster: &mut TestCluster, topic: &str) -> bool {
     let nodes: Vec<NodeId> = cluster.nodes.keys().copied().collect();
     nodes.into_iter().any(|node| {
-        let conn = conn(cluster, node);
+        let conn = cluster.connect_to(node);
         let read = cluster.fetch(node, conn, topic, 0, 0);
         read.error_code == ErrorCode::None.code() && read.records.is_some_and(|records| !records.to_bytes().is_empty())
     })
-}
-
-fn deletes(cluster: &mut TestCluster, topic: &str) -> bool {
-    let conn = conn(cluster, ONE);
-    let state = DeleteTopicState { name: Some(topic.into()), ..DeleteTopicState::default() };
-    let request = DeleteTopicsRequest { topics: vec![state], timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
-    let ResponseBody::DeleteTopics(answer) = cluster.ask(ONE, conn, 6, request) else { panic!("another answer") };
-    answer.responses[0].error_code == ErrorCode::None.code()
-}
-
-fn disk(cluster: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
-    &mut cluster.nodes.get_mut(&node).expect("it lives").disk
 }
 
 /// Everything a full disk must not keep a broker from, and what room gives back.
@@ -82,10 +58,10 @@ fn serves(cluster: &mut TestCluster, nodes: &[NodeId], what: &str) {
         assert!(status.ready, "{what}: broker {node} waits for {}", status.waiting_for);
     }
     assert!(reads(cluster, "old"), "{what}: it reads");
-    assert!(deletes(cluster, "old"), "{what}: it deletes");
+    assert!(cluster.delete_topic(ONE, "old") == 0, "{what}: it deletes");
     cluster.pass(Duration::from_secs(1));
     for node in nodes {
-        (disk(cluster, *node).full, disk(cluster, *node).grants) = (false, None);
+        (cluster.disk(*node).full, cluster.disk(*node).grants) = (false, None);
     }
     cluster.pass(Duration::from_secs(2));
     assert!(writes(cluster, "new"), "{what}: it writes again");
@@ -126,7 +102,7 @@ fn whichever_allocation_of_the_first_start_is_refused_it_goes_on_when_there_is_r
         // And again, before there is any.
         cluster.restart(ONE);
         cluster.pass(Duration::from_secs(1));
-        disk(&mut cluster, ONE).grants = None;
+        cluster.disk(ONE).grants = None;
         cluster.pass(Duration::from_secs(2));
         let status = cluster.nodes[&ONE].broker.status();
         assert_eq!((status.ready, status.membership), (true, Membership::Member), "{grants}: {}", status.waiting_for);
@@ -136,7 +112,7 @@ fn whichever_allocation_of_the_first_start_is_refused_it_goes_on_when_there_is_r
 #[test]
 fn fifty_starts_on_a_full_disk_use_the_same_files() {
     let mut cluster = filled(1);
-    disk(&mut cluster, ONE).full = true;
+    cluster.disk(ONE).full = true;
     let mut files = 0;
     for start in 0..50 {
         let node = cluster.stop(ONE);
@@ -152,7 +128,7 @@ fn fifty_starts_on_a_full_disk_use_the_same_files() {
         let status = cluster.nodes[&ONE].broker.status();
         assert!(status.ready, "start {start}: {}", status.waiting_for);
         assert!(reads(&mut cluster, "old"), "start {start}");
-        let now = disk(&mut cluster, ONE).files.keys().filter(|file| file.kind() == FileKind::Journal).count();
+        let now = cluster.disk(ONE).files.keys().filter(|file| file.kind() == FileKind::Journal).count();
         assert!(files == 0 || now == files, "start {start}: {now} files");
         files = now;
     }
@@ -170,12 +146,12 @@ fn records_that_are_not_in_a_checkpoint_outlive_starts_on_a_full_disk() {
         let answer = cluster.produce(ONE, conn, "old", batch(None, &[&value], 1));
         assert_eq!(answer.error_code, ErrorCode::None.code());
     }
-    disk(&mut cluster, ONE).full = true;
+    cluster.disk(ONE).full = true;
     cluster.release_disk_commands();
     for _ in 0..7 {
         cluster.restart(ONE);
         cluster.pass(Duration::from_secs(1));
-        let conn = self::conn(&mut cluster, ONE);
+        let conn = cluster.connect_to(ONE);
         let end = cluster.fetch(ONE, conn, "old", 40, 0);
         assert_eq!((end.error_code, end.high_watermark), (ErrorCode::None.code(), 41));
     }
@@ -192,13 +168,13 @@ fn a_start_on_a_full_disk_costs_no_room() {
             cluster.pass(Duration::from_secs(2));
             let all: Vec<NodeId> = cluster.nodes.keys().copied().collect();
             for node in &all {
-                let taken = disk(&mut cluster, *node).taken();
-                disk(&mut cluster, *node).size = Some(taken + more);
+                let taken = cluster.disk(*node).taken();
+                cluster.disk(*node).size = Some(taken + more);
             }
             let value = "w".repeat(900);
             for _ in 0..20 {
                 let leader = cluster.leader();
-                let conn = conn(&mut cluster, leader);
+                let conn = cluster.connect_to(leader);
                 cluster.produce(leader, conn, "old", batch(None, &[&value], 1));
             }
             for _ in 0..3 {
@@ -207,7 +183,7 @@ fn a_start_on_a_full_disk_costs_no_room() {
                 }
                 cluster.pass(Duration::from_secs(1));
             }
-            assert!(deletes(&mut cluster, "old"));
+            assert!(cluster.delete_topic(ONE, "old") == 0);
             cluster.pass(Duration::from_secs(2));
             assert!(writes(&mut cluster, "new"), "{nodes} brokers, {more} bytes more");
         }
@@ -218,7 +194,7 @@ fn a_start_on_a_full_disk_costs_no_room() {
 fn three_brokers_whose_disks_are_all_full_serve_after_restarts() {
     let mut cluster = filled(3);
     for node in NODES {
-        disk(&mut cluster, node).full = true;
+        cluster.disk(node).full = true;
     }
     for _ in 0..4 {
         for node in NODES {
@@ -232,7 +208,7 @@ fn three_brokers_whose_disks_are_all_full_serve_after_restarts() {
 #[test]
 fn one_of_three_whose_disk_is_full_takes_part_and_takes_no_records() {
     let mut cluster = filled(3);
-    disk(&mut cluster, NODES[2]).full = true;
+    cluster.disk(NODES[2]).full = true;
     cluster.restart(NODES[2]);
     cluster.pass(Duration::from_secs(3));
     for _ in 0..60 {
@@ -241,18 +217,18 @@ fn one_of_three_whose_disk_is_full_takes_part_and_takes_no_records() {
     let value = "z".repeat(8_000);
     let leader = cluster.leader();
     if leader != NODES[2] {
-        let conn = conn(&mut cluster, leader);
+        let conn = cluster.connect_to(leader);
         for _ in 0..30 {
             cluster.produce(leader, conn, "new", batch(None, &[&value], 1));
         }
     }
     cluster.restart(NODES[2]);
     cluster.pass(Duration::from_secs(3));
-    assert!(deletes(&mut cluster, "old"));
+    assert!(cluster.delete_topic(ONE, "old") == 0);
     cluster.pass(Duration::from_secs(2));
     // It heard of that: its journal has room for commands.
     assert!(cluster.nodes[&NODES[2]].broker.inspect().topic("old").is_none());
-    disk(&mut cluster, NODES[2]).full = false;
+    cluster.disk(NODES[2]).full = false;
     cluster.pass(Duration::from_secs(5));
     cluster.ready();
 }

@@ -1,34 +1,30 @@
 //! What an operator is answered who changes a topic: its configuration, the number of its partitions, where its log starts.
 
 use tidelog_broker::controller::COMMAND_BYTES_MAX;
-use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::TOPIC_PARTITIONS_MAX;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{batch, body_of, error_of};
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
 
 /// One broker at this level, with a topic `t` of two partitions.
 fn broker(level: FeatureLevel) -> TestCluster {
     let mut cluster = TestCluster::empty(1);
     cluster.newest.insert(ONE, level);
-    cluster.start(ONE, MemoryDisk::default(), 1);
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     cluster.open(ONE, CONN.0);
     assert_eq!(cluster.create(ONE, CONN, ("t", 2, 1), &[]), 0);
     cluster
 }
 
 fn errors(codes: impl Iterator<Item = i16>) -> Vec<ErrorCode> {
-    codes.map(|code| ErrorCode::from_code(code).expect("a known code")).collect()
+    codes.map(|code| error_of(code)).collect()
 }
 
 impl TestCluster {
@@ -42,7 +38,7 @@ impl TestCluster {
             configs: configs.iter().map(config).collect(),
         };
         let request = AlterConfigsRequest { resources: topics.iter().map(resource).collect(), validate_only };
-        let ResponseBody::AlterConfigs(answer) = self.ask(ONE, CONN, 2, request) else { panic!("another answer") };
+        let answer = body_of!(AlterConfigs, self.ask(ONE, CONN, 2, request));
         errors(answer.responses.iter().map(|response| response.error_code))
     }
 
@@ -51,20 +47,8 @@ impl TestCluster {
         let topic = |name: &&str| CreatePartitionsTopic { name: (*name).into(), count, assignments: None };
         let request =
             CreatePartitionsRequest { topics: topics.iter().map(topic).collect(), timeout_ms: 5_000, validate_only };
-        let ResponseBody::CreatePartitions(answer) = self.ask(ONE, CONN, 3, request) else { panic!("another answer") };
+        let answer = body_of!(CreatePartitions, self.ask(ONE, CONN, 3, request));
         errors(answer.results.iter().map(|result| result.error_code))
-    }
-
-    /// Deletes the records of partition 0 of `t` below an offset.
-    fn delete_records(&mut self, offset: i64) -> (ErrorCode, i64) {
-        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }],
-            timeout_ms: 5_000,
-        };
-        let ResponseBody::DeleteRecords(answer) = self.ask(ONE, CONN, 2, request) else { panic!("another answer") };
-        let partition = &answer.topics[0].partitions[0];
-        (ErrorCode::from_code(partition.error_code).expect("a known code"), partition.low_watermark)
     }
 
     fn partitions_of_t(&self) -> usize {
@@ -115,9 +99,9 @@ fn a_topic_gets_more_partitions_and_never_fewer() {
 fn records_are_deleted_up_to_the_end_at_most() {
     let mut cluster = broker(FeatureLevel::NEWEST);
     assert_eq!(cluster.produce(ONE, CONN, "t", batch(None, &["a", "b", "c"], 1)).error_code, 0);
-    assert_eq!(cluster.delete_records(4).0, ErrorCode::OffsetOutOfRange);
+    assert_eq!(cluster.delete_records(ONE, CONN, 4).0, ErrorCode::OffsetOutOfRange);
     assert_eq!(
-        [2, 1, -1].map(|offset| cluster.delete_records(offset)),
+        [2, 1, -1].map(|offset| cluster.delete_records(ONE, CONN, offset)),
         [2, 2, 3].map(|start| (ErrorCode::None, start))
     );
 }
@@ -132,5 +116,5 @@ fn nothing_is_changed_before_the_level_that_knows_of_it() {
         assert_eq!(cluster.alter(&["t", "u"], &[("retention.ms", "1")], validate_only), refused);
         assert_eq!(cluster.widen(&["t", "u"], 3, validate_only), refused);
     }
-    assert_eq!(cluster.delete_records(0).0, ErrorCode::UnsupportedVersion);
+    assert_eq!(cluster.delete_records(ONE, CONN, 0).0, ErrorCode::UnsupportedVersion);
 }

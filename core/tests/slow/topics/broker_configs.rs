@@ -1,18 +1,15 @@
 //! Defaults for topic configs that change at runtime, and what a broker reports about its configs.
 
 use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Compression, Compressor, validate};
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
-use crate::support::requests::set_config;
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
 const TOPIC: (i8, &str) = (2, "t");
 const BROKER: (i8, &str) = (4, "1");
@@ -27,7 +24,7 @@ fn cluster(nodes: u32, level: FeatureLevel) -> TestCluster {
     cluster.settings.log_level = Some("root=INFO,tidelog.net=WARN".to_owned());
     for node in (1..=nodes).map(NodeId) {
         cluster.newest.insert(node, level);
-        cluster.start(node, MemoryDisk::default(), 1);
+        cluster.start_empty(node);
     }
     cluster.settle();
     cluster.ready();
@@ -37,14 +34,14 @@ fn cluster(nodes: u32, level: FeatureLevel) -> TestCluster {
 }
 
 fn set(cluster: &mut TestCluster, resource: (i8, &str), name: &str, value: &str) -> Result<(), (ErrorCode, String)> {
-    set_config(cluster, (ONE, CONN), resource, (name, Some(value)))
+    cluster.set_config((ONE, CONN), resource, (name, Some(value)))
 }
 
 fn describe(cluster: &mut TestCluster, (resource_type, name): (i8, &str)) -> Vec<DescribeConfigsResourceResult> {
     let resources =
         vec![DescribeConfigsResource { resource_type, resource_name: name.into(), configuration_keys: None }];
     let request = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: false };
-    let ResponseBody::DescribeConfigs(mut response) = cluster.ask(ONE, CONN, 4, request) else { panic!("wrong API") };
+    let mut response = body_of!(DescribeConfigs, cluster.ask(ONE, CONN, 4, request));
     response.results.remove(0).configs
 }
 
@@ -77,7 +74,7 @@ fn topic_overrides_broker_then_cluster_then_startup_setting() {
     assert_eq!(synonyms(&mut cluster, BROKER, "message.max.bytes"), all[1..]);
     assert_eq!(synonyms(&mut cluster, CLUSTER, "message.max.bytes"), all[2..3]);
     for (resource, name, bytes) in layers.into_iter().rev() {
-        assert_eq!(set_config(&mut cluster, (ONE, CONN), resource, (name, None)), Ok(()));
+        assert_eq!(cluster.set_config((ONE, CONN), resource, (name, None)), Ok(()));
         assert!(accepts(&mut cluster, bytes) && !accepts(&mut cluster, bytes + 1_000), "{resource:?}");
     }
     assert_eq!(describe(&mut cluster, CLUSTER), []);
@@ -120,7 +117,7 @@ fn only_valid_topic_defaults_change_at_runtime() {
         let (error, message) = set(&mut cluster, resource, name, value).expect_err(name);
         assert!(error == ErrorCode::InvalidRequest && message.contains(reason), "{error}: {message}");
     }
-    assert_eq!(set_config(&mut cluster, (ONE, CONN), BROKER, ("leader.replication.throttled.rate", None)), Ok(()));
+    assert_eq!(cluster.set_config((ONE, CONN), BROKER, ("leader.replication.throttled.rate", None)), Ok(()));
     assert_eq!(describe(&mut cluster, CLUSTER), []);
     assert_eq!(set(&mut cluster, CLUSTER, "log.retention.ms", "-7"), Ok(()));
     assert_eq!(synonyms(&mut cluster, TOPIC, "retention.ms")[0], "-1 from 3");
@@ -230,7 +227,7 @@ fn logger_follows_its_parent_unless_it_has_a_level_and_changes_end_with_a_restar
         ("tidelog.net", None, ["DEBUG", "FATAL", "FATAL"]),
         ("tidelog", None, ["DEBUG", "DEBUG", "DEBUG"]),
     ] {
-        assert_eq!(set_config(&mut cluster, (ONE, CONN), LOGGERS, (name, level)), Ok(()));
+        assert_eq!(cluster.set_config((ONE, CONN), LOGGERS, (name, level)), Ok(()));
         assert_eq!(log_levels(&mut cluster), expected, "{name}");
     }
     cluster.restart(ONE);
@@ -255,7 +252,7 @@ fn invalid_or_validated_change_of_loggers_changes_nothing() {
             vec![valid, IncrementalAlterableConfig { name: name.into(), config_operation, value: Some(level.into()) }];
         let resources = vec![IncrementalAlterConfigsResource { resource_type: 8, resource_name: "1".into(), configs }];
         let response = cluster.ask(ONE, CONN, 1, IncrementalAlterConfigsRequest { resources, validate_only });
-        let ResponseBody::IncrementalAlterConfigs(response) = response else { panic!("wrong API") };
+        let response = body_of!(IncrementalAlterConfigs, response);
         assert_eq!(response.responses[0].error_code, expected.code(), "{name}={level}");
         assert_eq!(log_levels(&mut cluster), ["INFO", "INFO", "WARN"]);
     }

@@ -3,47 +3,18 @@
 use bytes::Bytes;
 use tidelog_broker::controller::command::{AlterConfigs, Change, Command, CreatePartitions, RaiseLevel};
 use tidelog_protocol::id::{ConnId, FileKind, NodeId, Offset, ProducerId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Builder, Check, views};
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::support::controller::{Cluster, assert_rejected};
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, TestCluster};
 
-const ONE: NodeId = NodeId(1);
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const TOPIC: i8 = 2;
-
-/// The error of a change of one config.
-fn set(cluster: &mut TestCluster, node: NodeId, conn: ConnId, (name, value): (&str, Option<&str>)) -> (i16, String) {
-    let config = IncrementalAlterableConfig {
-        name: name.into(),
-        config_operation: i8::from(value.is_none()),
-        value: value.map(str::to_owned),
-    };
-    let resource =
-        IncrementalAlterConfigsResource { resource_type: TOPIC, resource_name: "t".into(), configs: vec![config] };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let ResponseBody::IncrementalAlterConfigs(response) = cluster.ask(node, conn, 1, request) else {
-        panic!("another answer")
-    };
-    let [response] = &response.responses[..] else { panic!("one answer: {response:?}") };
-    (response.error_code, response.error_message.clone().unwrap_or_default())
-}
-
-/// Where a log is to start; where it does, and the error.
-pub(crate) fn delete_records(cluster: &mut TestCluster, node: NodeId, conn: ConnId, offset: i64) -> (i64, i16) {
-    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
-    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
-    let request = DeleteRecordsRequest { topics, timeout_ms: 5_000 };
-    let ResponseBody::DeleteRecords(response) = cluster.ask(node, conn, 2, request) else { panic!("another answer") };
-    let partition = &response.topics[0].partitions[0];
-    (partition.low_watermark, partition.error_code)
-}
 
 /// Writes batches of one record each, with the time of the broker.
 fn write(cluster: &mut TestCluster, node: NodeId, conn: ConnId, count: usize) {
@@ -58,20 +29,12 @@ pub(crate) fn new_cluster(nodes: u32, segment_bytes: u64) -> TestCluster {
     let mut cluster = TestCluster::empty(nodes);
     cluster.settings.topics.clear();
     cluster.settings.segment_bytes_max = segment_bytes;
-    for node in 1..=nodes {
-        cluster.start(NodeId(node), MemoryDisk::default(), 1);
-    }
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     cluster
 }
 
 fn starts(cluster: &TestCluster) -> Vec<i64> {
     cluster.nodes.keys().map(|node| cluster.partition(*node).log_start.0).collect()
-}
-
-fn segment_files(cluster: &TestCluster) -> usize {
-    cluster.nodes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Segment).count()
 }
 
 #[test]
@@ -84,16 +47,16 @@ fn what_is_too_old_goes_with_its_files_and_a_change_is_heeded_at_once() {
     write(&mut cluster, ONE, conn, 10);
     cluster.pass(Duration::from_secs(10));
     assert_eq!(starts(&cluster), [0], "a week is kept");
-    let files = segment_files(&cluster);
-    assert_eq!(set(&mut cluster, ONE, conn, ("retention.ms", Some("30000"))), (0, String::new()));
+    let files = cluster.files(ONE, FileKind::Segment).len();
+    assert_eq!(cluster.set_config((ONE, conn), (TOPIC, "t"), ("retention.ms", Some("30000"))), Ok(()));
     cluster.pass(Duration::from_secs(5));
     let start = starts(&cluster)[0];
     assert!((8..=10).contains(&start), "whole segments go, up to the old ones: {start}");
-    assert!(segment_files(&cluster) < files, "{files} files are fewer");
+    assert!(cluster.files(ONE, FileKind::Segment).len() < files, "{files} files are fewer");
     assert_eq!(cluster.fetch(ONE, conn, "t", 0, 100).error_code, ErrorCode::OffsetOutOfRange.code());
     cluster.pass(Duration::from_secs(40));
     assert_eq!(
-        (starts(&cluster), segment_files(&cluster)),
+        (starts(&cluster), cluster.files(ONE, FileKind::Segment).len()),
         (vec![20], 0),
         "the last segment, too, though nothing is written"
     );
@@ -114,7 +77,7 @@ fn so_many_bytes_are_kept_and_all_if_the_config_is_deleted() {
     write(&mut cluster, ONE, conn, 20);
     cluster.pass(Duration::from_secs(5));
     assert_eq!(starts(&cluster), [14], "three segments of two batches hold more than 5,000 bytes");
-    assert_eq!(set(&mut cluster, ONE, conn, ("retention.bytes", None)), (0, String::new()));
+    assert_eq!(cluster.set_config((ONE, conn), (TOPIC, "t"), ("retention.bytes", None)), Ok(()));
     write(&mut cluster, ONE, conn, 20);
     cluster.pass(Duration::from_secs(5));
     assert_eq!(starts(&cluster), [14]);
@@ -133,7 +96,7 @@ fn a_clock_that_leaps_destroys_nothing() {
     cluster.now.wall.0 -= years;
     cluster.pass(Duration::from_secs(10));
     assert_eq!(starts(&cluster), [0]);
-    assert!(cluster.notes.iter().any(|(_, note)| note.contains("the wall clock jumped")), "{:?}", cluster.notes);
+    assert!(cluster.has_note("the wall clock jumped"), "{:?}", cluster.notes);
     // Nor does the time that stands in the log for ever.
     cluster.pass(Duration::from_secs(2 * 60 * 60));
     assert_eq!(starts(&cluster), [0]);
@@ -148,15 +111,15 @@ fn records_are_deleted_on_every_replica_and_a_restart_keeps_it() {
     let leader = cluster.leader();
     let conn = cluster.open(leader, 2);
     write(&mut cluster, leader, conn, 5);
-    assert_eq!(delete_records(&mut cluster, leader, conn, 6), (-1, ErrorCode::OffsetOutOfRange.code()));
-    assert_eq!(delete_records(&mut cluster, leader, conn, -2), (-1, ErrorCode::OffsetOutOfRange.code()));
-    assert_eq!(delete_records(&mut cluster, leader, conn, 3), (3, 0));
-    assert_eq!(delete_records(&mut cluster, leader, conn, 1), (3, 0), "what is gone is gone");
+    assert_eq!(cluster.delete_records(leader, conn, 6), (ErrorCode::OffsetOutOfRange, -1));
+    assert_eq!(cluster.delete_records(leader, conn, -2), (ErrorCode::OffsetOutOfRange, -1));
+    assert_eq!(cluster.delete_records(leader, conn, 3), (ErrorCode::None, 3));
+    assert_eq!(cluster.delete_records(leader, conn, 1), (ErrorCode::None, 3), "what is gone is gone");
     cluster.pass(Duration::from_secs(1));
     assert_eq!(starts(&cluster), [3; 3]);
     let other = NODES.into_iter().find(|node| *node != leader).expect("there are three");
     let there = cluster.open(other, 3);
-    assert_eq!(delete_records(&mut cluster, other, there, 4), (-1, ErrorCode::NotLeaderOrFollower.code()));
+    assert_eq!(cluster.delete_records(other, there, 4), (ErrorCode::NotLeaderOrFollower, -1));
     for node in NODES {
         cluster.restart(node);
         cluster.ready();
@@ -164,7 +127,7 @@ fn records_are_deleted_on_every_replica_and_a_restart_keeps_it() {
     assert_eq!(starts(&cluster), [3; 3]);
     let leader = cluster.leader();
     let conn = cluster.open(leader, 4);
-    assert_eq!(delete_records(&mut cluster, leader, conn, -1), (5, 0), "all of it");
+    assert_eq!(cluster.delete_records(leader, conn, -1), (ErrorCode::None, 5), "all of it");
     write(&mut cluster, leader, conn, 1);
     assert_eq!(cluster.fetch(leader, conn, "t", 5, 100).error_code, 0);
 }
@@ -188,7 +151,7 @@ fn a_full_disk_is_helped_by_deleting_records() {
         written += 1;
         assert!(written < 10_000, "the disk is full at last");
     }
-    assert_eq!(delete_records(&mut cluster, ONE, conn, -1).1, 0);
+    assert_eq!(cluster.delete_records(ONE, conn, -1).0, ErrorCode::None);
     cluster.pass(Duration::from_secs(5));
     write(&mut cluster, ONE, conn, 5);
 }
@@ -201,15 +164,11 @@ fn a_topic_gets_more_partitions_that_serve_at_once() {
     let grow = |cluster: &mut TestCluster, count| {
         let topic = CreatePartitionsTopic { name: "t".into(), count, assignments: None };
         let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
-        let ResponseBody::CreatePartitions(response) = cluster.ask(ONE, conn, 3, request) else {
-            panic!("another answer")
-        };
+        let response = body_of!(CreatePartitions, cluster.ask(ONE, conn, 3, request));
         (response.results[0].error_code, response.results[0].error_message.clone().unwrap_or_default())
     };
     assert_eq!(grow(&mut cluster, 4), (0, String::new()));
-    let ResponseBody::Metadata(answer) = cluster.ask(ONE, conn, 9, MetadataRequest::default()) else {
-        panic!("another answer")
-    };
+    let answer = body_of!(Metadata, cluster.ask(ONE, conn, 9, MetadataRequest::default()));
     let leaders: Vec<i32> = answer.topics[0].partitions.iter().map(|partition| partition.leader_id).collect();
     assert!(leaders.len() == 4 && leaders.iter().all(|leader| *leader > 0), "{leaders:?}");
     let already = "Topic already has 4 partition(s).".to_owned();
@@ -237,9 +196,7 @@ fn an_upgrade_that_runs_takes_nobodys_data() {
     let mut cluster = TestCluster::empty(1);
     cluster.settings.topics.clear();
     cluster.newest.insert(ONE, FeatureLevel(3));
-    cluster.start(ONE, MemoryDisk::default(), 1);
-    cluster.settle();
-    cluster.ready();
+    cluster.start_all();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     let old = cluster.now.wall.0 - 30 * 24 * 60 * 60 * 1_000;
@@ -255,12 +212,12 @@ fn an_upgrade_that_runs_takes_nobodys_data() {
         upgrade_type: 1,
     };
     let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only: false };
-    let ResponseBody::UpdateFeatures(response) = cluster.ask(ONE, conn, 2, request) else { panic!("another answer") };
+    let response = body_of!(UpdateFeatures, cluster.ask(ONE, conn, 2, request));
     assert_eq!(response.error_code, 0, "{response:?}");
     cluster.skip(Duration::from_secs(8 * 24 * 60 * 60));
     cluster.pass(Duration::from_secs(10));
     assert_eq!(starts(&cluster), [0]);
-    assert_eq!(set(&mut cluster, ONE, conn, ("retention.ms", None)), (0, String::new()));
+    assert_eq!(cluster.set_config((ONE, conn), (TOPIC, "t"), ("retention.ms", None)), Ok(()));
     cluster.pass(Duration::from_secs(10));
     assert_eq!(starts(&cluster), [1], "it was only kept because nobody had asked for less");
 }
@@ -317,7 +274,7 @@ fn segments_end_by_their_age() {
         write(&mut cluster, ONE, conn, 2);
         cluster.pass(Duration::from_secs(3));
     }
-    assert_eq!(segment_files(&cluster), 2);
+    assert_eq!(cluster.files(ONE, FileKind::Segment).len(), 2);
 }
 
 /// A broker began while its clock was ahead: so is the time that stands in the log, and says nothing about ages.
@@ -340,7 +297,7 @@ fn segments_end_by_their_age_where_the_time_in_the_log_is_ahead() {
         write(&mut cluster, ONE, conn, 2);
         cluster.pass(Duration::from_secs(3));
     }
-    assert_eq!(segment_files(&cluster), 2);
+    assert_eq!(cluster.files(ONE, FileKind::Segment).len(), 2);
 }
 
 /// A batch of one producer, each record with its key; no value is a tombstone.
@@ -406,7 +363,7 @@ fn a_compacted_topic_keeps_the_newest_of_each_key_and_whom_it_fenced() {
     let now = cluster.now.wall.0;
     let refused = cluster.produce(leader, conn, "t", batch(None, &["no key"], now));
     assert_eq!((refused.error_code, refused.record_errors.len()), (ErrorCode::InvalidRecord.code(), 1));
-    assert_eq!(delete_records(&mut cluster, leader, conn, 0), (-1, ErrorCode::PolicyViolation.code()));
+    assert_eq!(cluster.delete_records(leader, conn, 0), (ErrorCode::PolicyViolation, -1));
     // Two producers are raised to another epoch before all that they wrote is replaced.
     let long = "x".repeat(600);
     let write = |cluster: &mut TestCluster, leader, conn, producer, records: &[(&str, Option<&str>)]| {
@@ -451,11 +408,11 @@ fn a_segment_ends_with_the_deletion_of_its_last_record_and_not_before() {
         let conn = cluster.open(ONE, 1);
         assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
         write(&mut cluster, ONE, conn, 3);
-        assert_eq!(delete_records(&mut cluster, ONE, conn, offset), (offset, 0));
+        assert_eq!(cluster.delete_records(ONE, conn, offset), (ErrorCode::None, offset));
         cluster.pass(Duration::from_millis(200));
-        assert_eq!(segment_files(&cluster), files);
+        assert_eq!(cluster.files(ONE, FileKind::Segment).len(), files);
         write(&mut cluster, ONE, conn, 3);
-        assert_eq!(segment_files(&cluster), 1);
+        assert_eq!(cluster.files(ONE, FileKind::Segment).len(), 1);
     }
 }
 
@@ -471,7 +428,7 @@ fn an_operator_sees_how_much_of_a_log_is_compacted() {
     batches.into_iter().for_each(|batch| assert_eq!(cluster.produce(ONE, conn, "t", batch).error_code, 0));
     cluster.pass(Duration::from_secs(5));
     let answer = cluster.ask(ONE, conn, 4, DescribeLogDirsRequest { topics: None });
-    let ResponseBody::DescribeLogDirs(answer) = answer else { panic!("another answer") };
+    let answer = body_of!(DescribeLogDirs, answer);
     let told = &answer.results[0].topics[0].partitions[0];
     assert_eq!((told.partition_size, told.compacted_to, told.compacted_bytes), (3 * size, 2, 2 * size));
 }

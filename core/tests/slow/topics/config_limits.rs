@@ -7,18 +7,14 @@ use tidelog_broker::coverage;
 use tidelog_broker::halt::Halt;
 use tidelog_broker::peer_protocol::{Envelope, RaftEntry};
 use tidelog_protocol::id::{FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
-use crate::support::requests::delete_topic;
-use crate::support::test_cluster::TestCluster;
-use crate::topics::changes_under_load::{delete_records, keyed, new_cluster, read};
-
-const ONE: NodeId = NodeId(1);
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, TestCluster};
+use crate::topics::changes_under_load::{keyed, new_cluster, read};
 
 /// The entries of partitions in an envelope.
 fn entries(envelope: &mut Envelope) -> impl Iterator<Item = &mut RaftEntry> {
@@ -32,7 +28,7 @@ fn commit(cluster: &mut TestCluster) {
     let find = || FindCoordinatorRequest { key: "g".into(), ..FindCoordinatorRequest::default() };
     cluster.ask(ONE, conn, 3, find());
     cluster.pass(Duration::from_millis(500));
-    let ResponseBody::FindCoordinator(found) = cluster.ask(ONE, conn, 3, find()) else { panic!("another answer") };
+    let found = body_of!(FindCoordinator, cluster.ask(ONE, conn, 3, find()));
     let node = NodeId(found.node_id as u32);
     let conn = cluster.open(node, 101);
     for committed_offset in 0..8 {
@@ -41,7 +37,7 @@ fn commit(cluster: &mut TestCluster) {
         let topics =
             vec![OffsetCommitRequestTopic { name: "t".into(), partitions: vec![partition], ..Default::default() }];
         let request = OffsetCommitRequest { group_id: "g".into(), generation_id: -1, topics, ..Default::default() };
-        let ResponseBody::OffsetCommit(answer) = cluster.ask(node, conn, 8, request) else { panic!("another answer") };
+        let answer = body_of!(OffsetCommit, cluster.ask(node, conn, 8, request));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
     cluster.pass(Duration::from_secs(1));
@@ -100,7 +96,7 @@ fn a_version_without_consumer_groups_stops_at_an_entry_of_theirs() {
     let mut cluster = TestCluster::empty(2);
     for node in [ONE, NodeId(2)] {
         cluster.newest.insert(node, FeatureLevel(2));
-        cluster.start(node, MemoryDisk::default(), 1);
+        cluster.start_empty(node);
     }
     cluster.settle();
     cluster.ready();
@@ -160,12 +156,13 @@ fn how_far_a_log_is_to_be_compacted_only_grows_and_never_beyond_its_end() {
 fn a_replica_that_comes_back_from_a_checkpoint_is_like_one_that_stayed() {
     let mut cluster = TestCluster::empty(2);
     (cluster.settings.checkpoint_bytes, cluster.settings.segment_bytes_max) = (1, 1_000);
-    [ONE, NodeId(2)].into_iter().for_each(|node| cluster.start(node, MemoryDisk::default(), 1));
+    [ONE, NodeId(2)].into_iter().for_each(|node| cluster.start_empty(node));
     cluster.settle();
     cluster.ready();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
-    delete_topic(&mut cluster);
+    assert_eq!(cluster.delete_topic(ONE, "t"), 0);
+    cluster.pass(Duration::from_secs(1));
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 2), &[("cleanup.policy", "compact")]), 0);
     cluster.pass(Duration::from_millis(500));
     let leader = cluster.leader();
@@ -187,7 +184,7 @@ fn a_replica_that_comes_back_from_a_checkpoint_is_like_one_that_stayed() {
 fn a_partition_forgets_the_producers_that_are_too_many_or_too_silent() {
     let mut cluster = TestCluster::empty(1);
     (cluster.settings.producers_max, cluster.settings.producer_expires_after) = (2, Duration::from_secs(1));
-    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.start_empty(ONE);
     cluster.settle();
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
@@ -222,7 +219,7 @@ fn to_delete_some_records_ends_no_segment() {
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
     assert_eq!(cluster.produce(ONE, conn, "t", batch(None, &["a", "b"], cluster.now.wall.0)).error_code, 0);
-    assert_eq!(delete_records(&mut cluster, ONE, conn, 1), (1, 0));
+    assert_eq!(cluster.delete_records(ONE, conn, 1), (ErrorCode::None, 1));
     assert_eq!(audits(&cluster, ONE)[0].segments, []);
     assert_eq!(cluster.fetch(ONE, conn, "t", 1, 0).last_stable_offset, 2);
 }

@@ -6,13 +6,9 @@ use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::level::{FEATURE, FeatureLevel};
 use tidelog_protocol::time::Duration;
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests::{batch, set_config};
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{batch, body_of};
+use crate::support::test_cluster::{ONE, THREE, TWO, TestCluster};
 
-const ONE: NodeId = NodeId(1);
-const TWO: NodeId = NodeId(2);
-const THREE: NodeId = NodeId(3);
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
 const CLUSTER: (i8, &str) = (4, "");
@@ -34,7 +30,7 @@ fn found_at(level: FeatureLevel, defaults: &[Defaults]) -> TestCluster {
     for (node, defaults) in (1..).map(NodeId).zip(defaults) {
         use_defaults(&mut cluster, defaults);
         cluster.newest.insert(node, level);
-        cluster.start(node, MemoryDisk::default(), 1);
+        cluster.start_empty(node);
     }
     cluster.newest.clear();
     cluster.settle();
@@ -60,17 +56,7 @@ fn restart_with_clock(cluster: &mut TestCluster, node: NodeId, error_ms: i64) {
 
 /// Creates the topic `t`, whose only replica is on `node`.
 fn create_on(cluster: &mut TestCluster, node: NodeId) {
-    let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![node.0.cast_signed()] }];
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments,
-        configs: Vec::new(),
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
-    let response = cluster.request(node, 7, request);
-    assert!(matches!(&response, ResponseBody::CreateTopics(it) if it.topics[0].error_code == 0), "{response:?}");
+    assert_eq!(cluster.create_on(node, "t", &[&[node.0.cast_signed()]], &[]), 0);
     cluster.pass(Duration::from_secs(1));
 }
 
@@ -92,7 +78,7 @@ fn records_after(cluster: &mut TestCluster, millis: i64) -> i64 {
 
 fn set(cluster: &mut TestCluster, node: NodeId, resource: (i8, &str), name: &str, value: Option<&str>) {
     let conn = cluster.connect_to(node);
-    assert_eq!(set_config(cluster, (node, conn), resource, (name, value)), Ok(()));
+    assert_eq!(cluster.set_config((node, conn), resource, (name, value)), Ok(()));
 }
 
 fn described(cluster: &mut TestCluster, node: NodeId, name: &str) -> String {
@@ -102,7 +88,7 @@ fn described(cluster: &mut TestCluster, node: NodeId, name: &str) -> String {
         configuration_keys: Some(vec![name.into()]),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let ResponseBody::DescribeConfigs(mut response) = cluster.request(node, 4, request) else { panic!("wrong API") };
+    let mut response = body_of!(DescribeConfigs, cluster.request(node, 4, request));
     response.results.remove(0).configs.remove(0).value.expect("the config has a value")
 }
 
@@ -314,7 +300,7 @@ fn resuming_an_older_backup_demands_a_retention() {
             cluster.pass(Duration::from_secs(1));
         }
         let conn = cluster.connect_to(ONE);
-        let refusal = set_config(&mut cluster, (ONE, conn), CLUSTER, (PAUSED, None));
+        let refusal = cluster.set_config((ONE, conn), CLUSTER, (PAUSED, None));
         assert!(
             matches!(&refusal, Err((ErrorCode::PolicyViolation, message)) if message.contains("'t'")),
             "{refusal:?}"

@@ -7,7 +7,8 @@ use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
 use tidelog_protocol::time::Duration;
 
-use super::support::{Fixture, OK, Producer, STATE, code, init_request, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, init_request};
+use crate::support::requests::{body_of, error_of};
 
 #[test]
 fn transaction_ends_in_all_its_partitions() {
@@ -41,8 +42,8 @@ fn new_producer_aborts_and_fences_its_predecessor() {
         assert_eq!(fixture.add(zombie, &["u"]), [ProducerFenced]);
         assert_eq!([fixture.end(zombie, true), fixture.end(zombie, false)], [Err(ProducerFenced); 2]);
         assert_eq!(fixture.try_init("a", Some(zombie)), Err(ProducerFenced));
-        let old_version = unwrap!(EndTxn, fixture.request(STATE, 1, zombie.end_request(true)));
-        assert_eq!(code(old_version.error_code), InvalidProducerEpoch);
+        let old_version = body_of!(EndTxn, fixture.request(STATE, 1, zombie.end_request(true)));
+        assert_eq!(error_of(old_version.error_code), InvalidProducerEpoch);
         fixture.write(successor, "t", 0, "3");
     }
 }
@@ -87,18 +88,18 @@ fn transaction_times_out_and_its_producer_may_resume() {
         let producer = fixture.init("a", v2);
         fixture.write(producer, "t", 0, "1");
         fixture.pass(9_900);
-        let metrics = fixture.metrics(NodeId(1));
+        let metrics = fixture.cluster.metrics(NodeId(1));
         assert_eq!(
             (metrics.transactions.open, metrics.transactions.oldest_age_ms, metrics.last_stable_offset_lag),
             (1, 9_900, 1)
         );
         fixture.pass(200);
         assert_eq!((fixture.log("t"), fixture.end(producer, true)), ("1 abort".into(), Err(ProducerFenced)));
-        assert!(fixture.cluster.notes.iter().any(|(_, note)| note.contains("transactional id \"a\": it exceeded")));
+        assert!(fixture.cluster.has_note("transactional id \"a\": it exceeded"));
         let resumed = if v2 { fixture.end(producer, false) } else { fixture.try_init("a", Some(producer)) }.unwrap();
         fixture.write(resumed, "t", 0, "2");
         fixture.end(resumed, true).unwrap();
-        let counts = fixture.metrics(NodeId(1)).transactions;
+        let counts = fixture.cluster.metrics(NodeId(1)).transactions;
         assert_eq!([counts.ids, counts.open, counts.commits, counts.aborts, counts.timeouts], [1, 0, 1, 1, 1]);
     }
 }
@@ -135,8 +136,9 @@ fn invalid_requests_change_nothing() {
         ("", 1_000, InvalidRequest),
         (&long, 1_000, InvalidRequest),
     ] {
-        let response = unwrap!(InitProducerId, fixture.request(STATE, 4, init_request(name, Option::None, timeout_ms)));
-        assert_eq!((code(response.error_code), response.producer_id), (error, -1), "{timeout_ms}");
+        let response =
+            body_of!(InitProducerId, fixture.request(STATE, 4, init_request(name, Option::None, timeout_ms)));
+        assert_eq!((error_of(response.error_code), response.producer_id), (error, -1), "{timeout_ms}");
     }
     assert_eq!(fixture.end(Producer { id: 77_777, ..producer }, true), Err(InvalidProducerIdMapping));
     assert_eq!(fixture.end(Producer { name: "b", ..producer }, true), Err(InvalidProducerIdMapping));
@@ -154,7 +156,7 @@ fn unused_id_expires() {
     fixture.pass(4_900);
     assert_eq!(fixture.state("a"), "Empty");
     fixture.pass(200);
-    assert_eq!(code(fixture.describe("a").error_code), TransactionalIdNotFound);
+    assert_eq!(error_of(fixture.describe("a").error_code), TransactionalIdNotFound);
     assert_eq!(fixture.add(idle, &["t"]), [InvalidProducerIdMapping]);
     assert_eq!(fixture.end(busy, true), Ok(busy));
 }
@@ -163,14 +165,14 @@ fn unused_id_expires() {
 fn transactions_need_their_feature_level() {
     let version = |fixture: &mut Fixture| {
         let response: ApiVersionsResponse =
-            unwrap!(ApiVersions, fixture.request("t", 3, ApiVersionsRequest::default()));
+            body_of!(ApiVersions, fixture.request("t", 3, ApiVersionsRequest::default()));
         response.finalized_features.iter().find(|it| it.name == "transaction.version").map(|it| it.max_version_level)
     };
     assert_eq!(version(&mut Fixture::single()), Some(2));
     let mut fixture = Fixture::new(1, |cluster| _ = cluster.newest.insert(NodeId(1), FeatureLevel(5)));
     assert_eq!(version(&mut fixture), Option::None);
     let response = fixture.find_coordinator(3);
-    assert_eq!(code(response.error_code), TransactionalIdAuthorizationFailed);
+    assert_eq!(error_of(response.error_code), TransactionalIdAuthorizationFailed);
     assert!(response.error_message.unwrap().contains("tidelog cluster upgrade"));
-    assert_eq!(code(fixture.find_coordinator(4).coordinators[0].error_code), UnsupportedVersion);
+    assert_eq!(error_of(fixture.find_coordinator(4).coordinators[0].error_code), UnsupportedVersion);
 }

@@ -4,12 +4,12 @@ use tidelog_broker::peer_protocol::CoordinatorMessage;
 use tidelog_protocol::id::{ConnId, NodeId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::ErrorCode::*;
-use tidelog_protocol::kafka::messages::{AddOffsetsToTxnRequest, DeleteTopicsRequest};
+use tidelog_protocol::kafka::messages::AddOffsetsToTxnRequest;
 
 use super::offsets::commit_request;
-use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, code, init_request, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, init_request};
 use crate::support::peers::broken_link;
-use crate::support::requests::{batch, produce};
+use crate::support::requests::{batch, body_of, delete_request, error_of, produce};
 
 /// Three brokers, and a producer that has written to a topic whose leader is not the coordinator.
 fn with_remote_partition() -> (Fixture, Producer, &'static str) {
@@ -57,10 +57,10 @@ fn transaction_that_is_begun_and_aborted_in_one_write_gets_its_markers() {
     let next = fixture.end(Producer { v2: true, ..producer }, true).unwrap();
     // Both requests wait at the coordinator until the first transaction is complete.
     let (leader, coordinator) = (fixture.leader(topic), fixture.leader(STATE));
-    let conn = fixture.connect(leader);
+    let conn = fixture.cluster.connect_to(leader);
     fixture.cluster.send(leader, conn, 12, &next.produce_request(topic, 0, "2").into());
     fixture.pass(20);
-    let conn = fixture.connect(coordinator);
+    let conn = fixture.cluster.connect_to(coordinator);
     fixture.cluster.send(coordinator, conn, 5, &init_request("a", Option::None, TIMEOUT_MS).into());
     fixture.pass(20);
     fixture.cluster.spoils = |_| {};
@@ -96,29 +96,29 @@ fn deposed_coordinator_does_not_confirm_a_commit() {
     fixture.end(producer, true).unwrap();
     let deposed = fixture.leader(STATE);
     fixture.cluster.cut_off.insert(deposed);
-    let response = unwrap!(EndTxn, fixture.request_to(deposed, 3, producer.end_request(true)));
-    assert!([NotCoordinator, CoordinatorNotAvailable].contains(&code(response.error_code)), "{response:?}");
+    let response = body_of!(EndTxn, fixture.cluster.request(deposed, 3, producer.end_request(true)));
+    assert!([NotCoordinator, CoordinatorNotAvailable].contains(&error_of(response.error_code)), "{response:?}");
 }
 
 /// Sends TxnOffsetCommit on a connection to broker 1.
 fn commit_on(fixture: &mut Fixture, conn: ConnId, version: i16, producer: Producer, offset: i64) -> ErrorCode {
     let response = fixture.cluster.ask(NodeId(1), conn, version, commit_request(producer, offset));
-    code(unwrap!(TxnOffsetCommit, response).topics[0].partitions[0].error_code)
+    error_of(body_of!(TxnOffsetCommit, response).topics[0].partitions[0].error_code)
 }
 
 /// Sends InitProducerId for the id `a` on a connection to broker 1.
 fn init_on(fixture: &mut Fixture, conn: ConnId) -> Result<Producer, ErrorCode> {
     let response =
-        unwrap!(InitProducerId, fixture.cluster.ask(NodeId(1), conn, 1, init_request("a", Option::None, TIMEOUT_MS)));
+        body_of!(InitProducerId, fixture.cluster.ask(NodeId(1), conn, 1, init_request("a", Option::None, TIMEOUT_MS)));
     let producer = Producer { name: "a", id: response.producer_id, epoch: response.producer_epoch, v2: false };
-    if response.error_code == 0 { Ok(producer) } else { Err(code(response.error_code)) }
+    if response.error_code == 0 { Ok(producer) } else { Err(error_of(response.error_code)) }
 }
 
 #[test]
 fn standby_takes_over_on_its_older_connection() {
     let mut fixture = Fixture::single();
     let node = NodeId(1);
-    let [standby_conn, abandoned] = [(); 2].map(|()| fixture.connect(node));
+    let [standby_conn, abandoned] = [(); 2].map(|()| fixture.cluster.connect_to(node));
     let active = fixture.init("a", false);
     fixture.add_offsets(active);
     assert_eq!(fixture.send_offsets(1, commit_request(active, 1)), OK);
@@ -133,10 +133,10 @@ fn standby_takes_over_on_its_older_connection() {
         producer_id: standby.id,
         producer_epoch: standby.epoch,
     };
-    assert_eq!(unwrap!(AddOffsetsToTxn, fixture.cluster.ask(node, standby_conn, 1, add)).error_code, 0);
+    assert_eq!(body_of!(AddOffsetsToTxn, fixture.cluster.ask(node, standby_conn, 1, add)).error_code, 0);
     assert_eq!(commit_on(&mut fixture, standby_conn, 1, standby, 2), UnknownTopicOrPartition);
     assert_eq!(commit_on(&mut fixture, standby_conn, 1, standby, 2), OK);
-    assert_eq!(unwrap!(EndTxn, fixture.cluster.ask(node, standby_conn, 1, standby.end_request(true))).error_code, 0);
+    assert_eq!(body_of!(EndTxn, fixture.cluster.ask(node, standby_conn, 1, standby.end_request(true))).error_code, 0);
     fixture.pass(100);
     assert_eq!(fixture.committed(true), Ok(2));
 }
@@ -144,7 +144,7 @@ fn standby_takes_over_on_its_older_connection() {
 #[test]
 fn delayed_retry_is_refused_once_the_client_has_used_another_connection() {
     let mut fixture = Fixture::single();
-    let old = fixture.connect(NodeId(1));
+    let old = fixture.cluster.connect_to(NodeId(1));
     fixture.init("a", false);
     assert_eq!(init_on(&mut fixture, old).err(), Some(ConcurrentTransactions));
     let producer = fixture.init("a", false);
@@ -158,7 +158,7 @@ fn delayed_retry_is_refused_once_the_client_has_used_another_connection() {
 fn delayed_requests_do_not_affect_a_later_transaction() {
     let mut fixture = Fixture::single();
     let (node, producer) = (NodeId(1), fixture.init("a", false));
-    let [first, second, third] = [(); 3].map(|()| fixture.connect(node));
+    let [first, second, third] = [(); 3].map(|()| fixture.cluster.connect_to(node));
     for (sequence, offset) in [(0, 1), (1, 2)] {
         fixture.write(producer, "t", sequence, "x");
         fixture.add_offsets(producer);
@@ -181,7 +181,7 @@ fn end_on_a_connection_that_is_older_than_the_coordinator_is_refused() {
     let (mut fixture, producer, topic) = with_remote_partition();
     let coordinator = fixture.leader(STATE);
     let others = [1, 2, 3].map(NodeId).into_iter().filter(|node| *node != coordinator);
-    let old: Vec<_> = others.map(|node| (node, fixture.connect(node))).collect();
+    let old: Vec<_> = others.map(|node| (node, fixture.cluster.connect_to(node))).collect();
     fixture.cluster.stop(coordinator);
     let successor = fixture.leader(STATE);
     let (_, conn) = old.into_iter().find(|(node, _)| *node == successor).unwrap();
@@ -203,7 +203,7 @@ fn commit_on_an_older_connection_is_accepted_only_if_that_has_written_to_the_tra
         for node in others {
             let topic = ["t", "u", "v", "w", "x", "y"].into_iter().find(|it| fixture.leader(it) == node).unwrap();
             assert_eq!(fixture.add(producer, &[topic]), [OK]);
-            let conn = fixture.connect(node);
+            let conn = fixture.cluster.connect_to(node);
             fixture.cluster.ask(node, conn, 7, producer.produce_request(topic, 0, "1"));
             connections.push((node, conn, topic));
         }
@@ -230,11 +230,7 @@ fn transaction_completes_although_its_topic_was_recreated() {
     let producer = fixture.init("a", false);
     fixture.write(producer, "t", 0, "1");
     fixture.write(producer, "u", 0, "2");
-    fixture.request(
-        "u",
-        4,
-        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() },
-    );
+    fixture.request("u", 4, delete_request("t"));
     fixture.create("t");
     assert_eq!(fixture.produce(producer, "t", 1, "3"), InvalidTxnState, "the new topic was not added");
     fixture.end(producer, true).unwrap();
@@ -262,10 +258,10 @@ fn on_a_full_disk_transactions_end_but_do_not_begin() {
     let (committer, idler) = (fixture.init("a", false), fixture.init("b", true));
     fixture.write(committer, "t", 0, "1");
     fixture.write(idler, "t", 0, "2");
-    fixture.cluster.nodes.get_mut(&NodeId(1)).unwrap().disk.full = true;
+    fixture.cluster.disk(NodeId(1)).full = true;
     let filler = "x".repeat(4_000);
     let is_rejected = (0..500).any(|_| {
-        let response = unwrap!(Produce, fixture.request("u", 9, produce("u", batch(Option::None, &[&filler], 1))));
+        let response = body_of!(Produce, fixture.request("u", 9, produce("u", batch(Option::None, &[&filler], 1))));
         let is_full = fixture.add(committer, &["u"]) == [CoordinatorNotAvailable];
         response.responses[0].partition_responses[0].error_code != 0 || is_full
     });

@@ -5,7 +5,8 @@ use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::ErrorCode::*;
 use tidelog_protocol::kafka::messages::*;
 
-use super::support::{Fixture, OFFSETS, OK, Producer, STATE, code, unwrap};
+use super::support::{Fixture, OFFSETS, OK, Producer, STATE};
+use crate::support::requests::{body_of, error_of};
 
 pub(super) fn commit_request(producer: Producer, offset: i64) -> TxnOffsetCommitRequest {
     let partition = TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
@@ -41,18 +42,18 @@ impl Fixture {
             producer_id: producer.id,
             producer_epoch: producer.epoch,
         };
-        assert_eq!(unwrap!(AddOffsetsToTxn, self.request(STATE, 3, request)).error_code, 0);
+        assert_eq!(body_of!(AddOffsetsToTxn, self.request(STATE, 3, request)).error_code, 0);
     }
 
     pub(super) fn send_offsets(&mut self, version: i16, request: TxnOffsetCommitRequest) -> ErrorCode {
-        code(unwrap!(TxnOffsetCommit, self.request(OFFSETS, version, request)).topics[0].partitions[0].error_code)
+        error_of(body_of!(TxnOffsetCommit, self.request(OFFSETS, version, request)).topics[0].partitions[0].error_code)
     }
 
     pub(super) fn committed(&mut self, require_stable: bool) -> Result<i64, ErrorCode> {
         let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
         let request = OffsetFetchRequest { group_id: "g".into(), topics, require_stable, ..Default::default() };
-        let result = unwrap!(OffsetFetch, self.request(OFFSETS, 7, request)).topics.remove(0).partitions.remove(0);
-        if result.error_code == 0 { Ok(result.committed_offset) } else { Err(code(result.error_code)) }
+        let result = body_of!(OffsetFetch, self.request(OFFSETS, 7, request)).topics.remove(0).partitions.remove(0);
+        if result.error_code == 0 { Ok(result.committed_offset) } else { Err(error_of(result.error_code)) }
     }
 }
 
@@ -66,7 +67,7 @@ fn offset_is_pending_until_its_transaction_commits() {
         assert_eq!([fixture.committed(false), fixture.committed(true)], [Ok(before), Err(UnstableOffsetCommit)]);
         let delete = DeleteGroupsRequest { groups_names: vec!["g".into()] };
         assert_eq!(
-            code(unwrap!(DeleteGroups, fixture.request(OFFSETS, 2, delete)).results[0].error_code),
+            error_of(body_of!(DeleteGroups, fixture.request(OFFSETS, 2, delete)).results[0].error_code),
             NonEmptyGroup
         );
         fixture.end(producer, commit).unwrap();
@@ -99,7 +100,7 @@ fn version_6_commits_by_topic_id_and_reports_a_missing_group() {
     (of_member.member_id, of_member.generation_id) = ("m".into(), 1);
     assert_eq!(fixture.send_offsets(5, of_member.clone()), IllegalGeneration);
     assert_eq!(fixture.send_offsets(6, of_member), GroupIdNotFound);
-    let response = unwrap!(TxnOffsetCommit, fixture.request(OFFSETS, 6, commit_by_id(producer, 2, id)));
+    let response = body_of!(TxnOffsetCommit, fixture.request(OFFSETS, 6, commit_by_id(producer, 2, id)));
     assert_eq!((response.topics[0].topic_id, response.topics[0].partitions[0].error_code), (id, 0));
     let mut without_group = commit_by_id(producer, 3, id);
     without_group.group_id.clear();
@@ -126,7 +127,7 @@ fn commit_of_a_fenced_member_leaves_nothing_pending() {
         rebalance_timeout_ms: 60_000,
         ..Default::default()
     };
-    let member = unwrap!(JoinGroup, fixture.request(OFFSETS, 3, join)).member_id;
+    let member = body_of!(JoinGroup, fixture.request(OFFSETS, 3, join)).member_id;
     let from = |member: &str, generation| {
         let mut request = commit_request(producer, 7);
         (request.member_id, request.generation_id) = (member.into(), generation);
@@ -168,7 +169,7 @@ fn pending_offset_survives_a_change_of_group_type_and_member_epochs_fence_produc
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    assert_eq!(unwrap!(ConsumerGroupHeartbeat, fixture.request(OFFSETS, 1, join)).member_epoch, 2);
+    assert_eq!(body_of!(ConsumerGroupHeartbeat, fixture.request(OFFSETS, 1, join)).member_epoch, 2);
     assert_eq!(fixture.committed(true), Err(UnstableOffsetCommit));
     for (member, epoch, expected) in
         [("m", 1, IllegalGeneration), ("x", 2, UnknownMemberId), ("", -1, OK), ("m", 2, OK)]

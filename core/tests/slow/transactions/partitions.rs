@@ -5,11 +5,11 @@ use tidelog_protocol::kafka::ErrorCode::*;
 use tidelog_protocol::kafka::messages::ProduceRequest;
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
-use super::support::{Fixture, OK, code, unwrap};
-use crate::support::requests::{batch, produce};
+use super::support::{Fixture, OK};
+use crate::support::requests::{batch, body_of, error_of, produce};
 
-fn error_of(response: ResponseBody) -> tidelog_protocol::kafka::ErrorCode {
-    code(unwrap!(Produce, response).responses[0].partition_responses[0].error_code)
+fn produce_error(response: ResponseBody) -> tidelog_protocol::kafka::ErrorCode {
+    error_of(body_of!(Produce, response).responses[0].partition_responses[0].error_code)
 }
 
 #[test]
@@ -18,11 +18,14 @@ fn batch_outside_the_transaction_is_rejected() {
     let producer = fixture.init("a", false);
     assert_eq!(fixture.produce(producer, "t", 0, "early"), InvalidTxnState);
     fixture.write(producer, "t", 0, "1");
-    assert_eq!(error_of(fixture.request("u", 11, producer.produce_request("u", 0, "not added"))), TransactionAbortable);
+    assert_eq!(
+        produce_error(fixture.request("u", 11, producer.produce_request("u", 0, "not added"))),
+        TransactionAbortable
+    );
     let without_id = ProduceRequest { transactional_id: Option::None, ..producer.produce_request("t", 1, "x") };
-    assert_eq!(error_of(fixture.request("t", 9, without_id)), TransactionalIdAuthorizationFailed);
+    assert_eq!(produce_error(fixture.request("t", 9, without_id)), TransactionalIdAuthorizationFailed);
     let plain = produce("t", batch(Some((producer.id, producer.epoch, 1)), &["x"], 1));
-    assert_eq!(error_of(fixture.request("t", 9, plain)), InvalidTxnState);
+    assert_eq!(produce_error(fixture.request("t", 9, plain)), InvalidTxnState);
     fixture.end(producer, true).unwrap();
     assert_eq!(fixture.produce(producer, "t", 1, "late"), InvalidTxnState);
     assert_eq!([fixture.log("t"), fixture.log("u")], ["1 commit", ""]);
@@ -70,7 +73,7 @@ fn producer_with_an_open_transaction_is_not_evicted() {
     let producer = fixture.init("a", false);
     fixture.write(producer, "t", 0, "1");
     for id in [5_000, 5_001] {
-        assert_eq!(error_of(fixture.request("t", 9, produce("t", batch(Some((id, 0, 0)), &["x"], 1)))), OK);
+        assert_eq!(produce_error(fixture.request("t", 9, produce("t", batch(Some((id, 0, 0)), &["x"], 1)))), OK);
     }
     fixture.end(producer, true).unwrap();
     assert_eq!(fixture.log("t"), "1 x x commit");
@@ -79,7 +82,7 @@ fn producer_with_an_open_transaction_is_not_evicted() {
 #[test]
 fn pipelined_batches_keep_their_order_while_they_await_verification() {
     let mut fixture = Fixture::single();
-    let (producer, conn) = (fixture.init("a", true), fixture.connect(NodeId(1)));
+    let (producer, conn) = (fixture.init("a", true), fixture.cluster.connect_to(NodeId(1)));
     fixture.cluster.slow = |_| true;
     for sequence in 0..3 {
         let request = RequestBody::Produce(producer.produce_request("t", sequence, &sequence.to_string()));

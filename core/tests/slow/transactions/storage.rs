@@ -6,9 +6,10 @@ use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::kafka::batch::{Check, StoredView, views};
 use tidelog_protocol::kafka::messages::*;
 
-use super::support::{Fixture, Producer, STATE, init_request, unwrap};
+use super::support::{Fixture, Producer, STATE, init_request};
 use crate::support::read_committed::visible_records;
 use crate::support::requests;
+use crate::support::requests::body_of;
 
 const TOPIC: &str = "small-segments";
 const UNCOMMITTED: i8 = 0;
@@ -17,7 +18,7 @@ const COMMITTED: i8 = 1;
 /// Starts a cluster whose segments hold about two batches, and creates [`TOPIC`].
 fn start(nodes: u32, configs: &[(&str, &str)]) -> Fixture {
     let mut fixture = Fixture::new(nodes, |cluster| cluster.settings.segment_bytes_max = 200);
-    let conn = fixture.connect(NodeId(1));
+    let conn = fixture.cluster.connect_to(NodeId(1));
     assert_eq!(fixture.cluster.create(NodeId(1), conn, (TOPIC, 1, nodes as i16), configs), 0);
     fixture
 }
@@ -35,7 +36,7 @@ fn batches(data: &PartitionData) -> Vec<StoredView> {
 impl Fixture {
     /// Begins a transaction that does not time out, and writes a record for each value.
     fn begin(&mut self, name: &'static str, values: &[&str]) -> Producer {
-        let response = unwrap!(InitProducerId, self.request(STATE, 5, init_request(name, None, 600_000)));
+        let response = body_of!(InitProducerId, self.request(STATE, 5, init_request(name, None, 600_000)));
         assert_eq!(response.error_code, 0);
         let producer = Producer { name, id: response.producer_id, epoch: response.producer_epoch, v2: true };
         (0..).zip(values).for_each(|(sequence, value)| self.write(producer, TOPIC, sequence, value));
@@ -50,7 +51,7 @@ impl Fixture {
     /// Writes a record without a key or a transaction, and returns the error code.
     fn try_write_plain(&mut self, value: &str) -> i16 {
         let request = requests::produce(TOPIC, requests::batch(None, &[value], 0));
-        unwrap!(Produce, self.request(TOPIC, 11, request)).responses[0].partition_responses[0].error_code
+        body_of!(Produce, self.request(TOPIC, 11, request)).responses[0].partition_responses[0].error_code
     }
 
     /// Writes enough to cause a checkpoint, and to push the earlier Raft entries out of memory.
@@ -63,7 +64,7 @@ impl Fixture {
         let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions }];
         let request = ListOffsetsRequest { isolation_level, topics, ..Default::default() };
-        let response = unwrap!(ListOffsets, self.request(TOPIC, 7, request));
+        let response = body_of!(ListOffsets, self.request(TOPIC, 7, request));
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
         response.topics[0].partitions[0].offset
     }
@@ -146,14 +147,14 @@ fn fetch_at_or_beyond_the_last_stable_offset_waits_for_the_marker() {
     for offset in 0..=2 {
         let mut fixture = start(1, &[]);
         let producer = fixture.begin("a", &["a", "b"]);
-        let (consumer, coordinator) = (fixture.connect(NodeId(1)), fixture.connect(NodeId(1)));
+        let (consumer, coordinator) = (fixture.cluster.connect_to(NodeId(1)), fixture.cluster.connect_to(NodeId(1)));
         fixture.cluster.answers.clear();
         fixture.cluster.send(NodeId(1), consumer, 12, &fetch_request(offset, 5_000).into());
         fixture.pass(1_000);
         assert!(fixture.cluster.answers.is_empty(), "unstable records do not count towards min_bytes");
         fixture.cluster.send(NodeId(1), coordinator, 5, &producer.end_request(false).into());
         let (.., response) = fixture.cluster.answers.drain(..).find(|(_, conn, _)| *conn == consumer).unwrap();
-        let data = unwrap!(Fetch, response.body).responses.remove(0).partitions.remove(0);
+        let data = body_of!(Fetch, response.body).responses.remove(0).partitions.remove(0);
         assert_eq!((data.error_code, data.last_stable_offset), (0, 3));
         assert_eq!(batches(&data)[0].base_offset(), Offset(offset));
         assert_eq!(data.aborted_transactions.map(|list| list.len()), Some(1));
@@ -182,7 +183,7 @@ fn delete_records_inside_open_transactions_keeps_their_outcomes() {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }];
     let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions }];
     let response =
-        unwrap!(DeleteRecords, fixture.request(TOPIC, 2, DeleteRecordsRequest { topics, timeout_ms: 5_000 }));
+        body_of!(DeleteRecords, fixture.request(TOPIC, 2, DeleteRecordsRequest { topics, timeout_ms: 5_000 }));
     assert_eq!(response.topics[0].partitions[0].low_watermark, 3);
     assert_eq!((fixture.consume().as_str(), fixture.list_offset(COMMITTED, -1)), ("", 3));
     fixture.end(aborted, false).unwrap();
@@ -298,7 +299,7 @@ fn aborted_transactions_survive_damage_to_their_index_on_all_replicas() {
 fn transaction_is_aborted_and_skipped_on_a_full_disk() {
     let mut fixture = start(1, &[]);
     let open = fixture.write_three_transactions();
-    let set_full = |fixture: &mut Fixture, full| fixture.cluster.nodes.get_mut(&NodeId(1)).unwrap().disk.full = full;
+    let set_full = |fixture: &mut Fixture, full| fixture.cluster.disk(NodeId(1)).full = full;
     set_full(&mut fixture, true);
     let is_refused = (0..100).any(|_| {
         fixture.pass(100);

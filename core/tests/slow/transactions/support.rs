@@ -1,35 +1,18 @@
 //! A cluster with a transaction coordinator, and producers that send raw requests to it.
 
-use tidelog_broker::broker::{Metrics, MetricsScan};
-use tidelog_protocol::id::{ConnId, NodeId, ProducerId};
+use tidelog_protocol::id::{NodeId, ProducerId};
 use tidelog_protocol::kafka::batch::{Builder, Check, Marker, views};
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::time::{Duration, Timestamp};
 
-use crate::support::disk::MemoryDisk;
-use crate::support::requests;
-use crate::support::test_cluster::TestCluster;
+use crate::support::requests::{self, body_of, error_of};
+use crate::support::test_cluster::{ONE, TestCluster};
 
 pub(crate) const STATE: &str = "__transaction_state";
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 pub(crate) const OK: ErrorCode = ErrorCode::None;
 pub(crate) const TIMEOUT_MS: i32 = 10_000;
-
-/// Unwraps a response of the given type.
-macro_rules! unwrap {
-    ($kind:ident, $response:expr) => {
-        match $response {
-            tidelog_protocol::kafka::ResponseBody::$kind(response) => response,
-            other => panic!("unexpected response: {other:?}"),
-        }
-    };
-}
-pub(crate) use unwrap;
-
-pub(crate) fn code(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).expect("a known code")
-}
 
 /// A transactional producer. `v2` selects the protocol of KIP-890.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,7 +68,6 @@ pub(crate) fn init_request(name: &str, current: Option<Producer>, timeout_ms: i3
 /// A cluster with the topics `t` and `u`. All topics have one partition, with a replica on every broker.
 pub(crate) struct Fixture {
     pub(crate) cluster: TestCluster,
-    conns: u64,
 }
 
 impl Fixture {
@@ -93,10 +75,8 @@ impl Fixture {
         let mut cluster = TestCluster::empty(nodes);
         (cluster.settings.groups.offsets_partitions, cluster.settings.transactions.log_partitions) = (1, 1);
         prepare(&mut cluster);
-        (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
-        cluster.settle();
-        cluster.ready();
-        let mut fixture = Self { cluster, conns: 0 };
+        cluster.start_all();
+        let mut fixture = Self { cluster };
         fixture.create("t");
         fixture.create("u");
         fixture.find_coordinator(3);
@@ -110,14 +90,13 @@ impl Fixture {
 
     pub(crate) fn find_coordinator(&mut self, version: i16) -> FindCoordinatorResponse {
         let request = FindCoordinatorRequest { key: "a".into(), coordinator_keys: vec!["a".into()], key_type: 1 };
-        unwrap!(FindCoordinator, self.request_to(NodeId(1), version, request))
+        body_of!(FindCoordinator, self.cluster.request(NodeId(1), version, request))
     }
 
     pub(crate) fn create(&mut self, name: &str) {
-        let replication_factor = self.cluster.nodes.len() as i16;
-        let topic = CreatableTopic { name: name.into(), num_partitions: 1, replication_factor, ..Default::default() };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
-        assert_eq!(unwrap!(CreateTopics, self.request_to(NodeId(1), 7, request)).topics[0].error_code, 0);
+        let replicas = self.cluster.nodes.len() as i16;
+        let conn = self.cluster.connect_to(ONE);
+        assert_eq!(self.cluster.create(ONE, conn, (name, 1, replicas), &[]), 0);
     }
 
     pub(crate) fn pass(&mut self, millis: u64) {
@@ -140,27 +119,16 @@ impl Fixture {
         panic!("{topic} has no leader");
     }
 
-    pub(crate) fn connect(&mut self, node: NodeId) -> ConnId {
-        self.conns += 1;
-        self.cluster.open(node, self.conns)
-    }
-
-    /// Sends a request on a new connection, and waits for the response.
-    pub(crate) fn request_to(&mut self, node: NodeId, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
-        let conn = self.connect(node);
-        self.cluster.ask(node, conn, version, body)
-    }
-
-    /// The same for the leader of a topic.
+    /// Sends a request to the leader of a topic on a new connection, and waits for the response.
     pub(crate) fn request(&mut self, topic: &str, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
         let node = self.leader(topic);
-        self.request_to(node, version, body)
+        self.cluster.request(node, version, body)
     }
 
     pub(crate) fn try_init(&mut self, name: &'static str, current: Option<Producer>) -> Result<Producer, ErrorCode> {
-        let response = unwrap!(InitProducerId, self.request(STATE, 5, init_request(name, current, TIMEOUT_MS)));
+        let response = body_of!(InitProducerId, self.request(STATE, 5, init_request(name, current, TIMEOUT_MS)));
         let (id, epoch, v2) = (response.producer_id, response.producer_epoch, current.is_some_and(|it| it.v2));
-        if response.error_code == 0 { Ok(Producer { name, id, epoch, v2 }) } else { Err(code(response.error_code)) }
+        if response.error_code == 0 { Ok(Producer { name, id, epoch, v2 }) } else { Err(error_of(response.error_code)) }
     }
 
     pub(crate) fn init(&mut self, name: &'static str, v2: bool) -> Producer {
@@ -168,15 +136,15 @@ impl Fixture {
     }
 
     pub(crate) fn add(&mut self, producer: Producer, topics: &[&str]) -> Vec<ErrorCode> {
-        let response = unwrap!(AddPartitionsToTxn, self.request(STATE, 3, producer.add_request(topics)));
-        response.results_by_topic_v3_and_below.iter().map(|topic| code(topic.partitions[0].error_code)).collect()
+        let response = body_of!(AddPartitionsToTxn, self.request(STATE, 3, producer.add_request(topics)));
+        response.results_by_topic_v3_and_below.iter().map(|topic| error_of(topic.partitions[0].error_code)).collect()
     }
 
     /// Sends one record without adding its partition.
     pub(crate) fn produce(&mut self, producer: Producer, topic: &str, sequence: i32, value: &str) -> ErrorCode {
         let request = producer.produce_request(topic, sequence, value);
-        let response = unwrap!(Produce, self.request(topic, if producer.v2 { 12 } else { 9 }, request));
-        code(response.responses[0].partition_responses[0].error_code)
+        let response = body_of!(Produce, self.request(topic, if producer.v2 { 12 } else { 9 }, request));
+        error_of(response.responses[0].partition_responses[0].error_code)
     }
 
     /// Adds a partition if the protocol needs that, and writes one record to it.
@@ -191,8 +159,8 @@ impl Fixture {
     /// Sends EndTxn, and returns the producer for the next transaction.
     pub(crate) fn end(&mut self, producer: Producer, commit: bool) -> Result<Producer, ErrorCode> {
         let response = self.request(STATE, if producer.v2 { 5 } else { 3 }, producer.end_request(commit));
-        match unwrap!(EndTxn, response) {
-            response if response.error_code != 0 => Err(code(response.error_code)),
+        match body_of!(EndTxn, response) {
+            response if response.error_code != 0 => Err(error_of(response.error_code)),
             response if producer.v2 => {
                 Ok(Producer { id: response.producer_id, epoch: response.producer_epoch, ..producer })
             }
@@ -203,7 +171,7 @@ impl Fixture {
     pub(crate) fn fetch(&mut self, topic: &str, offset: i64, isolation_level: i8) -> PartitionData {
         let RequestBody::Fetch(request) = requests::fetch(topic, offset, 0) else { unreachable!() };
         let response = self.request(topic, 12, FetchRequest { isolation_level, ..request });
-        unwrap!(Fetch, response).responses.remove(0).partitions.remove(0)
+        body_of!(Fetch, response).responses.remove(0).partitions.remove(0)
     }
 
     /// Returns the log as its values and the words `commit` and `abort`, with `|` before the last stable offset if that
@@ -212,7 +180,7 @@ impl Fixture {
         let (mut words, mut next) = (Vec::new(), 0);
         loop {
             let data = self.fetch(topic, next, 0);
-            assert_eq!(code(data.error_code), OK);
+            assert_eq!(error_of(data.error_code), OK);
             if next == data.high_watermark {
                 return words.join(" ");
             }
@@ -229,18 +197,10 @@ impl Fixture {
 
     pub(crate) fn describe(&mut self, name: &str) -> DescribedTransaction {
         let request = DescribeTransactionsRequest { transactional_ids: vec![name.into()] };
-        unwrap!(DescribeTransactions, self.request(STATE, 0, request)).transaction_states.remove(0)
+        body_of!(DescribeTransactions, self.request(STATE, 0, request)).transaction_states.remove(0)
     }
 
     pub(crate) fn state(&mut self, name: &str) -> String {
         self.describe(name).transaction_state
-    }
-
-    pub(crate) fn metrics(&self, node: NodeId) -> Metrics {
-        let mut scan = MetricsScan::default();
-        while !scan.is_complete() {
-            self.cluster.nodes[&node].broker.scan_metrics(&mut scan);
-        }
-        scan.finish()
     }
 }

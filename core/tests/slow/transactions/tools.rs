@@ -4,7 +4,8 @@ use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::ErrorCode::*;
 use tidelog_protocol::kafka::messages::*;
 
-use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, code, first_partition, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, first_partition};
+use crate::support::requests::{body_of, error_of};
 
 fn write_marker(fixture: &mut Fixture, producer: Producer, commit: bool) -> ErrorCode {
     let marker = WritableTxnMarker {
@@ -15,7 +16,7 @@ fn write_marker(fixture: &mut Fixture, producer: Producer, commit: bool) -> Erro
         ..Default::default()
     };
     let request = WriteTxnMarkersRequest { markers: vec![marker] };
-    code(unwrap!(WriteTxnMarkers, fixture.request("t", 1, request)).markers[0].topics[0].partitions[0].error_code)
+    error_of(body_of!(WriteTxnMarkers, fixture.request("t", 1, request)).markers[0].topics[0].partitions[0].error_code)
 }
 
 #[test]
@@ -44,7 +45,7 @@ fn open_transaction_is_described_by_its_coordinator_and_its_partition() {
     assert_eq!((it.transaction_start_time_ms, it.topics), (fixture.cluster.now.wall.0, vec![first_partition("t")]));
     let request =
         DescribeProducersRequest { topics: vec![TopicRequest { name: "t".into(), partition_indexes: vec![0] }] };
-    let response = unwrap!(DescribeProducers, fixture.request("t", 0, request));
+    let response = body_of!(DescribeProducers, fixture.request("t", 0, request));
     let state = &response.topics[0].partitions[0].active_producers[0];
     assert_eq!((state.producer_epoch, state.current_txn_start_offset, state.coordinator_epoch), (1, 2, 1));
 }
@@ -59,9 +60,9 @@ fn listing_obeys_its_filters() {
     let mut list = |set: &dyn Fn(&mut ListTransactionsRequest)| {
         let mut request = ListTransactionsRequest::default();
         set(&mut request);
-        let response = unwrap!(ListTransactions, fixture.request(STATE, 2, request));
+        let response = body_of!(ListTransactions, fixture.request(STATE, 2, request));
         let ids = response.transaction_states.into_iter().map(|it| it.transactional_id);
-        (code(response.error_code), ids.chain(response.unknown_state_filters).collect::<Vec<_>>().join(" "))
+        (error_of(response.error_code), ids.chain(response.unknown_state_filters).collect::<Vec<_>>().join(" "))
     };
     assert_eq!(list(&|_| {}).1, "idle new old");
     assert_eq!(list(&|it| it.state_filters = vec!["Ongoing".into(), "Dead".into(), "odd".into()]).1, "new old odd");

@@ -13,14 +13,12 @@ use tidelog_connect::{
     FromTask, RestRequest, RestResponse, Settings, Task, TaskEffect, TaskId, TaskInput, Worker, WorkerConfig,
     WorkerEffect, WorkerInput,
 };
-use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_schemas::client::Response;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, SourceRecord, ToConnector};
 use tidelog_spi::{Datum, Text, Value};
 
-use crate::support::disk::MemoryDisk;
 use crate::support::hosted::HostedClient;
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
@@ -141,9 +139,7 @@ impl Workers {
         let mut cluster = TestCluster::empty(1);
         (cluster.settings.groups.offsets_partitions, cluster.settings.transactions.log_partitions) = (1, 1);
         cluster.strict = false;
-        cluster.start(NodeId(1), MemoryDisk::default(), 1);
-        cluster.settle();
-        cluster.ready();
+        cluster.start_all();
         let (processes, launches, responses) = Default::default();
         Self {
             cluster,
