@@ -7,20 +7,19 @@ use tidelog_broker::membership::PeerAddress;
 use tidelog_broker::peer_links::{Backoff, Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
 use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
 use tidelog_protocol::id::{Index, RaftGroupId, ReplicaId};
-use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::{Duration, Instant};
 
 const MB: usize = 1 << 20;
 
 /// An envelope with one message for a Raft group. Without bytes, that is a heartbeat.
-fn envelope(level: FeatureLevel, group: u64, index: u64, bytes: usize) -> Envelope {
+fn envelope(group: u64, index: u64, bytes: usize) -> Envelope {
     let entry = RaftEntry { data: Bytes::from(vec![0; bytes]), ..RaftEntry::default() };
     let (kind, entries) =
         if bytes == 0 { (MessageKind::Heartbeat, vec![]) } else { (MessageKind::Append, vec![entry]) };
     let raft = RaftMessage { kind, index: Index(index), entries, ..RaftMessage::default() };
     let message = GroupMessage { group: RaftGroupId(group), from: ReplicaId(1), to: ReplicaId(2), raft };
-    Envelope { level, messages: vec![message], ..Envelope::default() }
+    Envelope { messages: vec![message], ..Envelope::default() }
 }
 
 /// Takes all frames of a lane. Returns the group and index of each message, and `(0, 0)` for a request for a receipt.
@@ -33,12 +32,12 @@ fn drain(outbox: &mut Outbox, lane: Lane) -> Vec<(u64, u64)> {
 }
 
 fn push(outbox: &mut Outbox, group: u64, index: u64, bytes: usize) {
-    outbox.push(envelope(FeatureLevel::LINKS, group, index, bytes), 4 * MB);
+    outbox.push(envelope(group, index, bytes), 4 * MB);
 }
 
 #[test]
 fn heartbeats_and_small_writes_pass_a_backlog() {
-    let mut outbox = Outbox::new(true, 8);
+    let mut outbox = Outbox::new(8, Mutants::NONE);
     (1..=3).for_each(|index| push(&mut outbox, 7, index, MB));
     push(&mut outbox, 7, 9, 0);
     push(&mut outbox, 8, 1, 100);
@@ -48,20 +47,16 @@ fn heartbeats_and_small_writes_pass_a_backlog() {
 }
 
 #[test]
-fn older_feature_level_has_one_lane_that_drops_the_newest() {
-    let mut outbox = Outbox::new(true, 3);
-    for (index, bytes) in [(1, 5 * MB), (2, 0)] {
-        outbox.push(envelope(FeatureLevel::TIERED_STORAGE, 7, index, bytes), 4 * MB);
-    }
-    assert_eq!(drain(&mut outbox, Lane::Control), [(7, 1)]);
-    (3..=6).for_each(|index| outbox.push(envelope(FeatureLevel::TIERED_STORAGE, 7, index, 10), 4 * MB));
-    assert_eq!(drain(&mut outbox, Lane::Control), [(7, 3), (7, 4), (7, 5)]);
-    assert_eq!((outbox.has_data_lane(), outbox.dropped()), (false, 2));
+fn full_control_lane_drops_the_newest() {
+    let mut outbox = Outbox::new(3, Mutants::NONE);
+    (1..=4).for_each(|index| push(&mut outbox, 7, index, 0));
+    assert_eq!(drain(&mut outbox, Lane::Control), [(7, 1), (7, 2), (7, 3)]);
+    assert_eq!(outbox.dropped(), 1);
 }
 
 #[test]
 fn repetition_is_dropped_until_the_original_has_arrived() {
-    let mut outbox = Outbox::new(true, 8);
+    let mut outbox = Outbox::new(8, Mutants::NONE);
     push(&mut outbox, 7, 1, MB);
     assert_eq!(drain(&mut outbox, Lane::Data), [(7, 1)]);
     push(&mut outbox, 7, 1, MB);
@@ -78,14 +73,14 @@ fn repetition_is_dropped_until_the_original_has_arrived() {
 
 #[test]
 fn entries_are_sent_again_after_the_leader_has_gone_back() {
-    let mut outbox = Outbox::new(true, 8);
+    let mut outbox = Outbox::new(8, Mutants::NONE);
     [2, 1, 2].into_iter().for_each(|index| push(&mut outbox, 7, index, MB));
     assert_eq!(drain(&mut outbox, Lane::Data), [(7, 2), (7, 1), (7, 2)]);
 }
 
 #[test]
 fn full_lane_keeps_a_prefix_of_the_longest_backlog() {
-    let mut outbox = Outbox::new(true, 8);
+    let mut outbox = Outbox::new(8, Mutants::NONE);
     (1..=6).for_each(|index| push(&mut outbox, 7, index, MB));
     push(&mut outbox, 8, 1, 100);
     assert_eq!(drain(&mut outbox, Lane::Data), [(8, 1), (7, 1), (7, 2), (7, 3)]);
@@ -97,10 +92,10 @@ fn full_lane_keeps_a_prefix_of_the_longest_backlog() {
 
 #[test]
 fn restarted_peer_gets_no_old_commit_index() {
-    let mut outbox = Outbox::new(true, 8);
+    let mut outbox = Outbox::new(8, Mutants::NONE);
     push(&mut outbox, 7, 1, 0);
     push(&mut outbox, 7, 2, 100);
-    let mut vote = envelope(FeatureLevel::LINKS, 8, 3, 0);
+    let mut vote = envelope(8, 3, 0);
     vote.messages[0].raft.kind = MessageKind::Vote;
     outbox.push(vote, MB);
     outbox.drop_stale();

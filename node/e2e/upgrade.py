@@ -7,8 +7,8 @@ after every restart. The test fails if an acknowledged record is lost or duplica
 With --secured, brokers use mutual TLS, and clients use TLS, SCRAM and ACLs. A user and an ACL are created after every
 restart. The test then also fails if a broker misses one of them, accepts a wrong password, or ignores the ACLs.
 
-A RELEASE is either the path of a tidelog binary or a git revision, which is built in target/upgrade. PREVIOUS_TIDELOG
-may name the default. SMOKE_KEEP=1 keeps the logs and the data.
+The previous release is built in target/upgrade, unless PREVIOUS_TIDELOG names its binary.
+SMOKE_KEEP=1 keeps the logs and the data.
 """
 
 import argparse
@@ -39,9 +39,9 @@ from harness import (
 PREVIOUS_RELEASE = "c1f113f"
 #: The last release whose clusters have fixed members and no balancer.
 RELEASE_0_2 = "7605460"
+#: Its clusters are at feature level 13.
+RELEASE_0_4 = "51ca411"
 PARTITIONS = 3
-# The first feature level with consumer groups.
-GROUPS_LEVEL = 3
 
 
 def json_lines(text: str) -> list[Any]:
@@ -50,6 +50,7 @@ def json_lines(text: str) -> list[Any]:
 
 
 def binary_of(release: str) -> Path:
+    """Returns the binary at this path, or builds that of this git revision."""
     if Path(release).is_file():
         return Path(release).resolve()
     commit = subprocess.check_output(["git", "rev-parse", "--verify", f"{release}^{{commit}}"], cwd=ROOT, text=True)
@@ -242,18 +243,13 @@ def record_set(records: list[Any]) -> set[tuple[int, int, str]]:
     return {(record["partition"], record["offset"], record["value"]) for record in records}
 
 
-def run_test(cluster: UpgradedCluster, new: Path, created_by: Path | None, rate: int) -> None:
+def run_test(cluster: UpgradedCluster, new: Path, rate: int) -> None:
     previous = cluster.client
-    cluster.start_with(created_by or previous, cluster.brokers)
+    cluster.start_with(previous, cluster.brokers)
     cluster.create_topic("load", PARTITIONS)
-    if created_by:
-        stop_all(cluster.brokers)
-        cluster.start_with(previous, cluster.brokers)
     initial_level = cluster.feature_level()
     producers = [Producer(cluster, partition, rate) for partition in range(PARTITIONS)]
-
-    def start_consumer() -> Client:
-        return Client(cluster, "consume", "load", "--group=load", "--from-beginning")
+    consumer = Client(cluster, "consume", "load", "--group=load", "--from-beginning")
 
     def roll(phase: str, binary: Path) -> None:
         for broker in cluster.brokers:
@@ -265,14 +261,12 @@ def run_test(cluster: UpgradedCluster, new: Path, created_by: Path | None, rate:
                 producer.wait_for_progress()
         print(f"{phase}: restarted all brokers at feature level {cluster.feature_level()}", flush=True)
 
-    early_consumer = start_consumer() if initial_level >= GROUPS_LEVEL else None
     roll("upgrade", new)
     assert cluster.feature_level() == initial_level, "the feature level changed without `tidelog cluster upgrade`"
     roll("rollback", previous)
     roll("second-upgrade", new)
     level = cluster.run("cluster", "upgrade", binary=new)[0]["feature_level"]
     wait_while_running(lambda: cluster.feature_level() == level, f"feature level {level}")
-    consumer = early_consumer or start_consumer()
     roll("after-cluster-upgrade", new)
 
     acknowledged = {record for producer in producers for record in producer.finish()}
@@ -292,19 +286,12 @@ def run_test(cluster: UpgradedCluster, new: Path, created_by: Path | None, rate:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path, help="the tidelog binary to upgrade to")
-    parser.add_argument("--previous", metavar="RELEASE", help=f"upgrade from this (default: {PREVIOUS_RELEASE})")
-    parser.add_argument("--secured", action="store_true", help="use TLS, SASL and ACLs, which need 0.2.0 or later")
-    parser.add_argument(
-        "--created-by",
-        metavar="RELEASE",
-        help="create the cluster with this older release, so that the test starts at a lower feature level",
-    )
+    parser.add_argument("--secured", action="store_true", help="use TLS, SASL and ACLs")
     parser.add_argument("--rate", type=int, default=200, help="records per second and partition (default: %(default)s)")
     args = parser.parse_args()
-    previous = binary_of(args.previous) if args.previous else previous_binary()
-    created_by = binary_of(args.created_by) if args.created_by else None
+    previous = previous_binary()
     cluster = SecuredCluster(previous) if args.secured else UpgradedCluster(previous)
-    run_test(cluster, args.binary.resolve(), created_by, args.rate)
+    run_test(cluster, args.binary.resolve(), args.rate)
 
 
 if __name__ == "__main__":

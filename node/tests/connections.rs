@@ -37,6 +37,7 @@ fn obliging(input: Input, out: &mut Effects) {
         | Input::Identified { .. }
         | Input::Discovered { .. }
         | Input::Called { .. }
+        | Input::OlderPeer { .. }
         | Input::StoreDone { .. }
         | Input::Computed { .. } => {}
     }

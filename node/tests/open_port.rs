@@ -51,6 +51,7 @@ impl Machine for Reluctant {
             | Input::Identified { .. }
             | Input::Discovered { .. }
             | Input::Called { .. }
+            | Input::OlderPeer { .. }
             | Input::StoreDone { .. }
             | Input::Computed { .. } => {}
         }

@@ -10,13 +10,13 @@ use tidelog::options::Options;
 use tidelog::server::{Ended, Server};
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer_protocol::Envelope;
+use tidelog_broker::peer_protocol::{Envelope, EnvelopeFormat};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;
 use tidelog_protocol::rng::Rng;
-use tidelog_server::peer::hello::{MAGIC, VERSION};
+use tidelog_server::peer::hello::{CONTROL_LANE_VERSION, DATA_LANE_VERSION, MAGIC, OPENING_VERSION};
 use tidelog_testkit::kafka::Client;
 use tidelog_testkit::{Scratch, TIMEOUT, accept};
 
@@ -34,19 +34,30 @@ impl Other {
         accept(&self.0)
     }
 
-    /// Accepts and greets as broker 2 should.
-    fn welcome(&self) -> TcpStream {
+    /// Accepts a lane, reads the handshake of node 1, and responds with this result code.
+    fn respond(&self, version: u16, code: u8) -> TcpStream {
         let mut stream = self.accept();
-        stream.write_all(&[&begin(VERSION, 2)[..], &7_u64.to_be_bytes()].concat()).expect("it reads");
-        let mut answer = [0; 42];
+        stream.write_all(&[&begin(OPENING_VERSION, 2)[..], &7_u64.to_be_bytes()].concat()).expect("it reads");
+        let mut answer = [0; 42 + INTRODUCTION.len()];
         stream.read_exact(&mut answer).expect("it greets");
-        let expected = [&begin(VERSION, 1)[..], &2_u32.to_be_bytes(), &7_u64.to_be_bytes()].concat();
+        let expected = [&begin(version, 1)[..], &2_u32.to_be_bytes(), &7_u64.to_be_bytes()].concat();
         assert_eq!(answer[..26], expected);
-        assert_ne!(answer[26..], [0; 16], "it names its directory");
-        stream.write_all(&[0]).expect("it reads");
+        assert_ne!(answer[26..42], [0; 16], "it names its directory");
+        assert_eq!(answer[42..], *INTRODUCTION);
+        stream.write_all(&[code]).expect("it reads");
         stream
     }
+
+    /// Accepts both lanes of a link. The node opens the second one once it has had something to send.
+    fn welcome(&self, client: &mut Client) -> (TcpStream, TcpStream) {
+        let control = self.respond(CONTROL_LANE_VERSION, 0);
+        client.call(3, &api_versions());
+        (control, self.respond(DATA_LANE_VERSION, 0))
+    }
 }
+
+/// A node without a cluster, whose entry in its voter list is `127.0.0.1:9`.
+const INTRODUCTION: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\0\x09\x09127.0.0.1";
 
 /// Node 1 of a list of two, driven by a script. What it hears from others arrives at the receiver.
 fn node(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId, Envelope)>) {
@@ -54,8 +65,8 @@ fn node(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId, En
     (node, hearing)
 }
 
-/// As [`node`]; which brokers it is told are lost arrives at the second receiver.
-fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId, Envelope)>, mpsc::Receiver<NodeId>) {
+/// As [`node`]. The second receiver gets the inputs that report a lost or an older peer.
+fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId, Envelope)>, mpsc::Receiver<Input>) {
     let (heard, hearing) = mpsc::channel();
     let (lost, losing) = mpsc::channel();
     let step = move |input: Input, out: &mut Effects| match input {
@@ -73,9 +84,9 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
             out.push(Effect::Halt(Halt::Stopped));
         }
         // Most tests do not care.
-        Input::Lost { node } => drop(lost.send(node)),
-        Input::Wake
-        | Input::Opened { .. }
+        Input::Lost { .. } | Input::OlderPeer { .. } => drop(lost.send(input)),
+        Input::Wake => out.push(Effect::Peers(Box::default())),
+        Input::Opened { .. }
         | Input::Flushed { .. }
         | Input::Closed { .. }
         | Input::DiskDone { .. }
@@ -111,7 +122,7 @@ fn connect(address: SocketAddr) -> (TcpStream, u64) {
     let mut stream = tidelog_testkit::connect(address).expect("it listens");
     let mut hello = [0; 22];
     stream.read_exact(&mut hello).expect("it greets");
-    assert_eq!(hello[..14], begin(VERSION, 1));
+    assert_eq!(hello[..14], begin(OPENING_VERSION, 1));
     (stream, u64::from_be_bytes(hello[14..].try_into().expect("eight bytes")))
 }
 
@@ -131,7 +142,8 @@ fn greet_with(
 ) -> (TcpStream, u8) {
     let (mut stream, asked) = connect(address);
     let bytes =
-        [&begin(version, from)[..], &to.to_be_bytes(), &challenge(asked).to_be_bytes(), &directory[..]].concat();
+        [&begin(version, from)[..], &to.to_be_bytes(), &challenge(asked).to_be_bytes(), &directory[..], INTRODUCTION]
+            .concat();
     stream.write_all(&bytes).expect("it reads");
     let mut verdict = [0];
     stream.read_exact(&mut verdict).expect("it judges");
@@ -140,7 +152,7 @@ fn greet_with(
 
 /// Connects as broker 2.
 fn as_two(address: SocketAddr) -> TcpStream {
-    let (stream, verdict) = greet(address, VERSION, 2, 1, |challenge| challenge);
+    let (stream, verdict) = greet(address, CONTROL_LANE_VERSION, 2, 1, |challenge| challenge);
     assert_eq!(verdict, 0);
     stream
 }
@@ -261,7 +273,7 @@ fn older_connection_that_completes_its_handshake_late_does_not_replace_a_newer_o
         stream.write_all(&to_one(text).encode().concat()).expect("the connection is open");
         hears(&hearing, &to_one(text));
     };
-    let (mut older, _) = greet(address, VERSION, 2, 1, |challenge| {
+    let (mut older, _) = greet(address, CONTROL_LANE_VERSION, 2, 1, |challenge| {
         send_on_newer("before");
         challenge
     });
@@ -276,12 +288,12 @@ fn who_greets_wrongly_is_told_why() {
     let (node, hearing) = node(&scratch, &other);
     let address = node.peer_address().expect("it listens");
     for (version, from, to, challenge, verdict) in [
-        (VERSION + 1, 2, 1, 0, 1),
-        (VERSION, 2, 3, 0, 2),
-        (VERSION, 3, 1, 0, 3),
-        (VERSION, 1, 1, 0, 3),
+        (DATA_LANE_VERSION + 1, 2, 1, 0, 1),
+        (OPENING_VERSION, 2, 1, 0, 1),
+        (CONTROL_LANE_VERSION, 2, 3, 0, 2),
+        (CONTROL_LANE_VERSION, 1, 1, 0, 5),
         // What a recorded connection would say.
-        (VERSION, 2, 1, 1, 4),
+        (CONTROL_LANE_VERSION, 2, 1, 1, 4),
     ] {
         let (mut stream, told) = greet(address, version, from, to, |asked| asked ^ challenge);
         assert_eq!(told, verdict, "version {version} from {from} to {to}");
@@ -317,7 +329,7 @@ fn another_directory_under_the_number_of_a_connected_broker_is_refused() {
     first.write_all(&to_one("registered").encode().concat()).expect("it reads");
     hears(&hearing, &to_one("registered"));
     let empty = |verdict| {
-        let (mut stream, told) = greet_with(address, [9; 16], VERSION, 2, 1, |challenge| challenge);
+        let (mut stream, told) = greet_with(address, [9; 16], CONTROL_LANE_VERSION, 2, 1, |challenge| challenge);
         assert_eq!(told, verdict);
         let _ = stream.write_all(&to_one("another").encode().concat());
         let _ = stream.shutdown(std::net::Shutdown::Write);
@@ -330,7 +342,7 @@ fn another_directory_under_the_number_of_a_connected_broker_is_refused() {
     // Once that one is gone, its number is free.
     drop(first);
     for _ in 0..200 {
-        let (mut stream, told) = greet_with(address, [9; 16], VERSION, 2, 1, |challenge| challenge);
+        let (mut stream, told) = greet_with(address, [9; 16], CONTROL_LANE_VERSION, 2, 1, |challenge| challenge);
         if told == 0 {
             stream.write_all(&to_one("another").encode().concat()).expect("it reads");
             break;
@@ -374,7 +386,7 @@ fn a_broker_is_lost_when_its_newest_connection_ends() {
     hears(&hearing, &to_one("still there"));
     assert!(losing.try_recv().is_err(), "a broker with a connection is lost");
     drop(newer);
-    assert_eq!(losing.recv_timeout(TIMEOUT), Ok(NodeId(2)));
+    assert!(matches!(losing.recv_timeout(TIMEOUT), Ok(Input::Lost { node: NodeId(2) })));
     assert!(losing.try_recv().is_err(), "it is lost once");
     node.kill();
 }
@@ -412,20 +424,14 @@ fn envelopes_leave_and_a_broken_connection_is_made_anew() {
     let (node, _hearing) = node(&scratch, &other);
     let mut client = Client::connect(node.address());
     // Not what the node wants to hear: another broker, another protocol, nothing, a refusal.
-    other.accept().write_all(&[&begin(VERSION, 3)[..], &[0; 8]].concat()).expect("it reads");
-    other.accept().write_all(&begin(VERSION + 1, 2)).expect("it reads");
+    other.accept().write_all(&[&begin(OPENING_VERSION, 3)[..], &[0; 8]].concat()).expect("it reads");
+    other.accept().write_all(&begin(OPENING_VERSION + 1, 2)).expect("it reads");
     other.accept().write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").expect("it reads");
     drop(other.accept());
-    let mut refusing = other.accept();
-    refusing.write_all(&[&begin(VERSION, 2)[..], &[0; 8]].concat()).expect("it reads");
-    refusing.read_exact(&mut [0; 42]).expect("it greets");
-    refusing.write_all(&[3]).expect("it reads");
-    drop(refusing);
+    drop(other.respond(CONTROL_LANE_VERSION, 2));
     for _ in 0..3 {
-        let mut stream = other.welcome();
-        client.call(3, &api_versions());
-        next(&mut stream).expect("the version probe");
-        next(&mut stream).expect("the envelope behind it");
+        let (mut stream, _data) = other.welcome(&mut client);
+        next(&mut stream).expect("the first envelope");
         // What was sent before may have been lost, not what is sent from now on.
         for _ in 0..3 {
             client.call(3, &api_versions());
@@ -443,10 +449,7 @@ fn envelopes_leave_and_a_broken_connection_is_made_anew() {
 fn the_last_envelopes_leave_before_a_node_stops() {
     let (scratch, other) = (Scratch::new(), Other::new());
     let (node, _hearing) = node(&scratch, &other);
-    let mut stream = other.welcome();
-    // The node knows that it is welcome once it sends something.
-    Client::connect(node.address()).call(3, &api_versions());
-    next(&mut stream).expect("the version probe");
+    let (mut stream, _data) = other.welcome(&mut Client::connect(node.address()));
     next(&mut stream).expect("it sends");
     node.stop();
     let reader = std::thread::spawn(move || {
@@ -461,57 +464,44 @@ fn the_last_envelopes_leave_before_a_node_stops() {
     assert_eq!(reader.join().expect("it reads"), (0..1_000).collect::<Vec<_>>());
 }
 
-/// Connects as a broker that predates feature levels, and expects the node to close the connection.
-fn connect_as_outdated_peer(node: &Server) {
+/// Returns a frame of an envelope version that has no checksum.
+fn frame_of_version(version: u16, text: &'static str) -> Vec<u8> {
+    let mut frame = Envelope { format: EnvelopeFormat::V18, ..to_one(text) }.encode().concat();
+    frame[4..6].copy_from_slice(&version.to_be_bytes());
+    frame
+}
+
+#[test]
+fn first_envelope_of_the_previous_release_is_skipped() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, hearing, reports) = watched(&scratch, &other);
     let mut stream = as_two(node.peer_address().expect("the node listens"));
-    // Such a peer omits the field `newest`, which is how zero is encoded.
-    let envelope = Envelope { level: FeatureLevel::FIRST, newest: FeatureLevel::FIRST, ..to_one("outdated") };
-    stream.write_all(&envelope.encode().concat()).expect("the node reads");
-    expect_end(&mut stream);
-}
-
-#[test]
-fn a_broker_exits_if_its_first_peer_has_no_feature_levels() {
-    let (scratch, other) = (Scratch::new(), Other::new());
-    let (node, received) = node(&scratch, &other);
-    connect_as_outdated_peer(&node);
-    let message = node.wait().failure().expect("an error message");
-    assert!(message.starts_with("cannot join broker 2") && message.contains("stop all brokers"), "{message}");
-    assert!(received.try_recv().is_err(), "the envelope reached the broker");
-}
-
-#[test]
-fn a_broker_with_a_supported_peer_refuses_one_without_feature_levels_and_keeps_running() {
-    let (scratch, other) = (Scratch::new(), Other::new());
-    let (node, received) = node(&scratch, &other);
-    serves(&node, &received);
-    connect_as_outdated_peer(&node);
-    serves(&node, &received);
+    stream.write_all(&[frame_of_version(3, ""), frame_of_version(18, "second")].concat()).expect("the node reads");
+    hears(&hearing, &Envelope { format: EnvelopeFormat::V18, ..to_one("second") });
+    assert!(reports.try_recv().is_err(), "the peer was reported as older");
     node.kill();
 }
 
 #[test]
-fn a_peer_with_feature_levels_is_accepted_at_every_level() {
+fn older_envelopes_are_reported_and_keep_the_connection_open() {
     let (scratch, other) = (Scratch::new(), Other::new());
-    let (node, received) = node(&scratch, &other);
+    let (node, hearing, reports) = watched(&scratch, &other);
     let mut stream = as_two(node.peer_address().expect("the node listens"));
-    for level in (0..=FeatureLevel::NEWEST.0).map(FeatureLevel) {
-        let envelope = Envelope { level, ..to_one("current") };
-        stream.write_all(&envelope.encode().concat()).expect("the node reads");
-        assert_eq!(received.recv_timeout(TIMEOUT), Ok((NodeId(2), envelope)));
+    stream.write_all(&frame_of_version(3, "")).expect("the node reads");
+    for version in [2, 15, 17] {
+        stream.write_all(&frame_of_version(version, "older")).expect("the node reads");
+        assert!(matches!(reports.recv_timeout(TIMEOUT), Ok(Input::OlderPeer { node: NodeId(2) })), "{version}");
     }
+    stream.write_all(&to_one("raised").encode().concat()).expect("the node reads");
+    hears(&hearing, &to_one("raised"));
     node.kill();
 }
 
 #[test]
-fn a_connection_starts_with_an_envelope_that_a_peer_without_feature_levels_rejects() {
+fn older_handshake_is_reported() {
     let (scratch, other) = (Scratch::new(), Other::new());
-    let (node, _received) = node(&scratch, &other);
-    let mut stream = other.welcome();
-    Client::connect(node.address()).call(3, &api_versions());
-    let probe = next(&mut stream).expect("the version probe");
-    assert_eq!(probe, Envelope { from: NodeId(1), to: NodeId(2), level: FeatureLevel(1), ..Envelope::default() });
-    let frame = Bytes::from(probe.encode().concat()).slice(4..);
-    assert!(Envelope::decode(frame, FeatureLevel::FIRST).is_err());
+    let (node, _hearing, reports) = watched(&scratch, &other);
+    greet(node.peer_address().expect("the node listens"), OPENING_VERSION, 2, 1, |challenge| challenge);
+    assert!(matches!(reports.recv_timeout(TIMEOUT), Ok(Input::OlderPeer { node: NodeId(2) })));
     node.kill();
 }

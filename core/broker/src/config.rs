@@ -44,8 +44,8 @@ pub struct Config {
     pub auto_create: bool,
     /// Everything that does not identify the broker.
     pub settings: Settings,
-    /// The newest feature level that this broker supports. It is [`FeatureLevel::NEWEST`] except when simulating an
-    /// older version.
+    /// The newest feature level that this broker supports. It is [`FeatureLevel::NEWEST`], except in tests that need
+    /// the previous release or the stored data of an older one.
     pub newest_level: FeatureLevel,
     /// Planted bugs; none in a normal build.
     #[serde(skip)]

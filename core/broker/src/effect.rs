@@ -100,6 +100,11 @@ pub enum Input {
         /// That node's id.
         node: NodeId,
     },
+    /// The host has dropped a handshake or an envelope, because this version no longer supports its format.
+    OlderPeer {
+        /// The sender.
+        node: NodeId,
+    },
     /// The host has rejected a connection from a node that counts this one as a member of its cluster.
     Called {
         /// That node's id.

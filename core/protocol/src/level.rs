@@ -19,11 +19,9 @@ pub const FEATURE: &str = "tidelog.version";
 /// Ends every error message that is due to the feature level.
 pub const UPGRADE_HINT: &str = "Run `tidelog cluster upgrade` once all brokers run this version.";
 
-/// The version of each format at one level. Formats that are not listed are the same at all levels.
+/// The version of each stored format at one level. Formats that are not listed are the same at all levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Formats {
-    /// The version of envelopes between brokers.
-    pub envelope: u16,
     /// The version of checkpoint records and their state files.
     pub checkpoint: u32,
     /// The version of the metadata image in a checkpoint.
@@ -45,7 +43,6 @@ pub struct Formats {
 
 /// A baseline with every feature off, which the levels below override.
 const OLDEST: Formats = Formats {
-    envelope: 0,
     checkpoint: 0,
     image: 0,
     command: 0,
@@ -63,6 +60,8 @@ impl FeatureLevel {
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
     pub const NEWEST: Self = Self(17);
+    /// The newest level of the previous release. Older releases, and that one at a lower level, cannot be peers.
+    pub const PREVIOUS_RELEASE: Self = Self(16);
     /// The first level with retention, compaction and alterable topic configs.
     pub const RETENTION: Self = Self(4);
     /// The first level with broker status messages, fencing, rack-aware placement and cluster-wide topic defaults.
@@ -83,8 +82,7 @@ impl FeatureLevel {
     pub const MEMBER_GOSSIP: Self = Self(12);
     /// The first level with tiered storage (KIP-405).
     pub const TIERED_STORAGE: Self = Self(13);
-    /// The first level at which links have a data lane, members report broken links and mark their progress, and the
-    /// balancer heals the cluster.
+    /// The first level at which members report broken links and mark their progress, and the balancer heals the cluster.
     pub const LINKS: Self = Self(14);
     /// The first level at which a cluster and its object store share a counter.
     pub const STORE_COUNTER: Self = Self(15);
@@ -117,20 +115,10 @@ impl FeatureLevel {
 
     const fn define_formats(self) -> Formats {
         match self.0 {
-            0 => Formats { envelope: 2, checkpoint: 1, image: 2, command: 2, formation: 2, log: 1, ..OLDEST },
-            1 => Formats { envelope: 3, checkpoint: 2, image: 3, command: 3, formation: 3, log: 1, ..OLDEST },
-            2 => Formats {
-                envelope: 4,
-                checkpoint: 3,
-                image: 3,
-                command: 3,
-                formation: 4,
-                log: 2,
-                rolls: true,
-                ..OLDEST
-            },
+            0 => Formats { checkpoint: 1, image: 2, command: 2, formation: 2, log: 1, ..OLDEST },
+            1 => Formats { checkpoint: 2, image: 3, command: 3, formation: 3, log: 1, ..OLDEST },
+            2 => Formats { checkpoint: 3, image: 3, command: 3, formation: 4, log: 2, rolls: true, ..OLDEST },
             3 => Formats {
-                envelope: 5,
                 checkpoint: 3,
                 image: 3,
                 command: 3,
@@ -141,7 +129,6 @@ impl FeatureLevel {
                 ..OLDEST
             },
             4 => Formats {
-                envelope: 6,
                 checkpoint: 3,
                 image: 3,
                 command: 4,
@@ -151,48 +138,23 @@ impl FeatureLevel {
                 groups: true,
                 retention: true,
             },
-            5 => Formats { envelope: 7, image: 4, command: 5, formation: 7, ..Self::RETENTION.define_formats() },
-            6 => Formats { envelope: 8, formation: 8, ..Self::BROKER_STATE.define_formats() },
-            7 => Formats { envelope: 9, image: 5, command: 6, formation: 9, ..Self::TRANSACTIONS.define_formats() },
-            8 => Formats { envelope: 10, formation: 10, ..Self::SECURITY.define_formats() },
-            9 => Formats {
-                envelope: 11,
-                checkpoint: 4,
-                image: 6,
-                command: 7,
-                formation: 11,
-                ..Self::BULK_FILES.define_formats()
-            },
-            10 => Formats { envelope: 12, image: 7, command: 8, formation: 12, ..Self::SCALING.define_formats() },
-            11 => Formats { envelope: 13, formation: 13, ..Self::CONSUMER_GROUPS.define_formats() },
-            12 => Formats { envelope: 14, image: 8, command: 9, formation: 14, ..Self::SHARE_GROUPS.define_formats() },
-            13 => {
-                Formats { envelope: 15, image: 9, command: 10, formation: 15, ..Self::MEMBER_GOSSIP.define_formats() }
-            }
-            14 => {
-                Formats { envelope: 16, image: 10, command: 11, formation: 16, ..Self::TIERED_STORAGE.define_formats() }
-            }
-            15 => Formats { envelope: 17, image: 11, command: 12, formation: 17, ..Self::LINKS.define_formats() },
-            16 => Formats { envelope: 18, formation: 18, ..Self::STORE_COUNTER.define_formats() },
-            17 => Formats {
-                envelope: 19,
-                image: 12,
-                command: 13,
-                formation: 19,
-                log: 7,
-                ..Self::DEAD_LETTERS.define_formats()
-            },
+            5 => Formats { image: 4, command: 5, formation: 7, ..Self::RETENTION.define_formats() },
+            6 => Formats { formation: 8, ..Self::BROKER_STATE.define_formats() },
+            7 => Formats { image: 5, command: 6, formation: 9, ..Self::TRANSACTIONS.define_formats() },
+            8 => Formats { formation: 10, ..Self::SECURITY.define_formats() },
+            9 => Formats { checkpoint: 4, image: 6, command: 7, formation: 11, ..Self::BULK_FILES.define_formats() },
+            10 => Formats { image: 7, command: 8, formation: 12, ..Self::SCALING.define_formats() },
+            11 => Formats { formation: 13, ..Self::CONSUMER_GROUPS.define_formats() },
+            12 => Formats { image: 8, command: 9, formation: 14, ..Self::SHARE_GROUPS.define_formats() },
+            13 => Formats { image: 9, command: 10, formation: 15, ..Self::MEMBER_GOSSIP.define_formats() },
+            14 => Formats { image: 10, command: 11, formation: 16, ..Self::TIERED_STORAGE.define_formats() },
+            15 => Formats { image: 11, command: 12, formation: 17, ..Self::LINKS.define_formats() },
+            16 => Formats { formation: 18, ..Self::STORE_COUNTER.define_formats() },
+            17 => Formats { image: 12, command: 13, formation: 19, log: 7, ..Self::DEAD_LETTERS.define_formats() },
             _ => panic!("unsupported feature level"),
         }
     }
 
-    /// Returns the lowest level, up to this one, that uses this envelope version.
-    pub fn of_envelope(self, version: u16) -> Option<Self> {
-        (0..=self.0).map(Self).find(|level| level.formats().envelope == version)
-    }
-}
-
-impl FeatureLevel {
     /// The error message for a request that needs level `needed` while this level is in force. `feature` is a plural
     /// noun, such as "Consumer groups".
     pub fn too_low_for(self, feature: &str, needed: Self) -> String {

@@ -1,4 +1,4 @@
-//! Both sides of the greeting between brokers. Each side accepts exactly the expected bytes.
+//! Both sides of the greeting between brokers. Each side accepts only the expected bytes.
 #![no_main]
 
 // The greeting is private to the node. This crate stands in for the broker, which takes long to build.
@@ -13,8 +13,8 @@ mod hello;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use hello::{Caller, MAGIC, PeerIdentity, Rejection, VERSION};
-use tidelog_protocol::id::{DirectoryId, NodeId};
+use hello::{CONTROL_LANE_VERSION, Caller, DATA_LANE_VERSION, MAGIC, OPENING_VERSION, PeerIdentity, Rejection};
+use tidelog_protocol::id::{ClusterId, DirectoryId, NodeId};
 use tokio::io::{join, sink};
 
 mod peer_links {
@@ -43,25 +43,29 @@ const PEER: NodeId = NodeId(2);
 const CHALLENGE: u64 = 7;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    let header = [&MAGIC[..], &VERSION.to_be_bytes(), &PEER.0.to_be_bytes()].concat();
-    let greeting = [&header[..], &OWN.0.to_be_bytes(), &CHALLENGE.to_be_bytes()].concat();
+    let header = |version: u16| [&MAGIC[..], &version.to_be_bytes(), &PEER.0.to_be_bytes()].concat();
 
     let authorize = |caller: &Caller| match caller.identity.node {
         PEER => Ok(()),
-        node => Err(Rejection::UnknownNode(node)),
+        node => Err(Rejection::JoinRefused(node)),
     };
-    let accepted = run(hello::accept(&mut join(data, sink()), OWN, CHALLENGE, false, authorize));
-    let directory = data.strip_prefix(&greeting[..]).and_then(<[u8]>::first_chunk);
-    assert_eq!(accepted.as_ref().ok().map(|caller| caller.identity.directory.0), directory.copied());
-
-    // A broker that also accepts later versions treats version 1 as before.
-    let newer = run(hello::accept(&mut join(data, sink()), OWN, CHALLENGE, true, authorize));
-    assert_eq!(newer.ok().filter(|caller| caller.introduction.is_none()), accepted.ok());
+    if let Ok(caller) = run(hello::accept(&mut join(data, sink()), OWN, CHALLENGE, authorize)) {
+        let version = match caller.lane {
+            peer_links::Lane::Control => CONTROL_LANE_VERSION,
+            peer_links::Lane::Data => DATA_LANE_VERSION,
+        };
+        let ids = [caller.identity.directory.0, caller.introduction.cluster.0].concat();
+        let greeting = [&header(version)[..], &OWN.0.to_be_bytes(), &CHALLENGE.to_be_bytes(), &ids].concat();
+        assert!(data.starts_with(&greeting));
+    }
 
     let identity = PeerIdentity { node: OWN, directory: DirectoryId::ZERO };
-    let own = Caller { identity, introduction: None, lane: peer_links::Lane::Control };
+    let address = advertise::Advertise { host: "host".to_owned(), port: 1 };
+    let introduction = peer_links::Introduction { cluster: ClusterId::ZERO, address, is_listed: true };
+    let own = Caller { identity, introduction, lane: peer_links::Lane::Control };
     let connected = run(hello::connect(&mut join(data, sink()), &own, PEER));
-    let result_code = data.strip_prefix(&header[..]).and_then(|rest| rest.get(size_of_val(&CHALLENGE)));
+    let result_code =
+        data.strip_prefix(&header(OPENING_VERSION)[..]).and_then(|rest| rest.get(size_of_val(&CHALLENGE)));
     assert_eq!(connected.is_ok(), result_code == Some(&0));
 });
 

@@ -142,6 +142,7 @@ impl Seen {
             | Input::Identified { .. }
             | Input::Discovered { .. }
             | Input::Called { .. }
+            | Input::OlderPeer { .. }
             | Input::Computed { .. }
             | Input::StoreDone { .. }
             | Input::Stop => {}
@@ -193,9 +194,5 @@ impl Machine for Watched {
 
     fn accepts_clients(&self) -> bool {
         self.broker.accepts_clients()
-    }
-
-    fn emits_peers(&self) -> bool {
-        self.broker.emits_peers()
     }
 }

@@ -82,13 +82,10 @@ impl Broker {
         if self.registered() && !self.replicas.image().is_some_and(lacks_settings) {
             return self.register_listeners();
         }
-        // Members report a removal only in response to the gossip of a level that has removals. This node may have been
-        // removed before it has learned of that level.
+        // Members report a removal only in response to a status, which the lowest levels lack. This node may have been
+        // removed before it has learned of a higher level.
         let since = *self.cluster.members.first_registration.get_or_insert(self.now.mono);
-        if self.cluster.level() < FeatureLevel::SCALING
-            && self.config.newest_level >= FeatureLevel::SCALING
-            && self.now.mono >= since + REMOVAL_SUSPECTED_AFTER
-        {
+        if self.cluster.level() < FeatureLevel::BROKER_STATE && self.now.mono >= since + REMOVAL_SUSPECTED_AFTER {
             self.cluster.formation().send_join();
         }
         let has_defaults = self.replicas.level().max(self.cluster.level()) >= FeatureLevel::LAST_COPY;

@@ -28,9 +28,7 @@ impl Broker {
         let mut controller_log_ends: Vec<_> = log_ends.collect();
         controller_log_ends.shared_sort();
         let has_tiering = self.cluster.level() >= FeatureLevel::TIERED_STORAGE;
-        let mut store = if has_tiering { self.tiering.status(&self.config, self.now.mono) } else { Default::default() };
-        // Older envelopes lack this field.
-        store.is_harmless &= self.cluster.level() >= FeatureLevel::STORE_COUNTER;
+        let store = if has_tiering { self.tiering.status(&self.config, self.now.mono) } else { Default::default() };
         BrokerStatus {
             controller_log_ends,
             disk_full: self.has_full_disk(),
@@ -43,18 +41,11 @@ impl Broker {
 
     /// Returns the part about the members in the next status for `to`, if the feature level has one.
     pub(super) fn members_status(&mut self, to: NodeId) -> Option<&mut MembersStatus> {
-        let mut own = self.own_status();
-        let envelope = self.cluster.envelope(&self.config, to);
-        // The envelope may have been started earlier in this step, before the level was raised.
-        if envelope.level < FeatureLevel::MEMBER_GOSSIP {
+        if self.cluster.level() < FeatureLevel::MEMBER_GOSSIP {
             return None;
         }
-        if envelope.level < FeatureLevel::TIERED_STORAGE {
-            own.store = Default::default();
-        }
-        if envelope.level < FeatureLevel::LAST_COPY {
-            own.clock = None;
-        }
+        let own = self.own_status();
+        let envelope = self.cluster.envelope(&self.config, to);
         Some(&mut envelope.status.get_or_insert_with(|| Box::new(own)).members)
     }
 

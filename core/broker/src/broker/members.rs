@@ -25,7 +25,7 @@ const FOUNDER_WARNING_EVERY: Duration = Duration::from_secs(10 * 60);
 
 impl Broker {
     /// Returns whether this broker emits [`Effect::Peers`]. The first precedes or accompanies its first envelope.
-    pub fn emits_peers(&self) -> bool {
+    fn emits_peers(&self) -> bool {
         self.config.settings.membership.peer_address.is_some()
     }
 
@@ -37,7 +37,7 @@ impl Broker {
     pub(super) fn respond_to_newcomer(&mut self, node: NodeId, directory: DirectoryId) {
         // An image without this incarnation's registration may be far behind.
         let Some(image) = self.replicas.image() else { return };
-        if !self.registered() || self.config.newest_level < FeatureLevel::SCALING {
+        if !self.registered() {
             return;
         }
         let emits_peers = self.emits_peers();
@@ -110,14 +110,12 @@ impl Broker {
             addresses,
             problem: self.view().problem(node).unwrap_or_default(),
             is_outdated: outdated.cause.is_some(),
-            founds_alone: founds_alone(&self.config),
+            founds_alone: self.cluster.level() >= FeatureLevel::LAST_COPY && founds_alone(&self.config),
         };
         let terms_min: Vec<_> = outdated.contradicted.iter().map(|group| (*group, Term(u64::MAX))).collect();
         for to in receivers {
-            // Older envelopes lack this field.
-            let has_field = self.cluster.envelope(&self.config, to).level >= FeatureLevel::LAST_COPY;
             if let Some(members) = self.members_status(to) {
-                members.sender = Some(Sender { founds_alone: sender.founds_alone && has_field, ..sender.clone() });
+                members.sender = Some(sender.clone());
                 members.terms_min.extend(&terms_min);
             }
         }
@@ -166,7 +164,7 @@ impl Broker {
         }
         if self.emits_peers() {
             let cluster = if membership == Membership::Member { self.cluster.id() } else { ClusterId::ZERO };
-            let mut table = peer_table(node, cluster, self.cluster.level(), image);
+            let mut table = peer_table(node, cluster, image);
             for (_, (other, address)) in self.cluster.peers.addresses(self.config.settings.broker_session_timeout) {
                 if let Some(entry) = table.members.as_mut().and_then(|members| members.get_mut(other)) {
                     entry.address = Some(address.clone());

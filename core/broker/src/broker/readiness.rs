@@ -15,6 +15,9 @@ pub(super) const RECOVERY_HINT: &str =
 impl Broker {
     /// Returns why the broker is not ready, as a phrase that follows "waiting for", or an empty string if it is.
     pub(super) fn waits_for(&self) -> String {
+        if let Some(reason) = self.cluster.older_peers.waits_for(self.cluster.level(), self.replicas.image()) {
+            return reason;
+        }
         if !matches!(self.phase, Phase::Running) {
             if self.storage.full.is_some() {
                 return format!("disk space: {} bytes are needed to start", self.storage.bytes_needed);

@@ -91,7 +91,7 @@ impl Broker {
         let (reports, sends) = (formation.reports(), formation.sends());
         for (to, message) in sends {
             let empty = self.cluster.empty_envelope(&self.config, to);
-            let envelope = Envelope { level: empty.level.max(message.level()), formation: Some(message), ..empty };
+            let envelope = Envelope { formation: Some(message), ..empty };
             out.push(Effect::Send { to, envelope });
         }
         for report in reports {

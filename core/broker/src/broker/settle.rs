@@ -469,7 +469,7 @@ impl Broker {
         for file in self.replicas.take_retired(self.storage.durable()) {
             self.disk(Owner::Cleanup, DiskCommand::Remove { file }, out);
         }
-        for envelope in self.cluster.take_outbox() {
+        for envelope in self.cluster.take_outbox(&self.config) {
             let to = envelope.to;
             // A replica on this broker's previous disk may still be a member. Messages addressed to it are dropped.
             if !envelope.is_empty() && to != self.config.node {

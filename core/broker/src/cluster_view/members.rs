@@ -117,7 +117,7 @@ impl Leader<'_> {
 }
 
 /// Builds the host's table of the nodes other than `own`.
-pub(crate) fn peer_table(own: NodeId, cluster: ClusterId, level: FeatureLevel, image: Option<&Image>) -> PeerTable {
+pub(crate) fn peer_table(own: NodeId, cluster: ClusterId, image: Option<&Image>) -> PeerTable {
     let members = image.map(|image| {
         let others = image.controllers().iter().filter(|(node, _)| **node != own);
         let entries = others.map(|(node, member)| {
@@ -127,7 +127,7 @@ pub(crate) fn peer_table(own: NodeId, cluster: ClusterId, level: FeatureLevel, i
         entries.collect_map()
     });
     let removed = image.map(|image| image.removed().to_vec()).unwrap_or_default();
-    PeerTable { cluster, is_scalable: level >= FeatureLevel::SCALING, members, removed }
+    PeerTable { cluster, members, removed }
 }
 
 /// Adds the addresses in the controller entries that are stored but not applied. A restart can forget that an entry is
@@ -148,9 +148,9 @@ pub(crate) fn add_proposed_addresses(table: &mut PeerTable, controller: &Replica
 /// date. A removed node has an older replica id. Returns whether any message is left.
 pub(super) fn keep_newer_controller_messages(envelope: &mut Envelope, image: &Image) -> bool {
     let is_newer = |group, from| group == RaftGroupId::CONTROLLER && from >= image.next_controller();
-    let Envelope { cluster, from, to, level, newest, mut messages, mut copies, .. } = std::mem::take(envelope);
+    let Envelope { cluster, from, to, format, newest, mut messages, mut copies, .. } = std::mem::take(envelope);
     messages.retain(|message| is_newer(message.group, message.from));
     copies.retain(|message| is_newer(message.group, message.from));
-    *envelope = Envelope { cluster, from, to, level, newest, messages, copies, ..Envelope::default() };
+    *envelope = Envelope { cluster, from, to, format, newest, messages, copies, ..Envelope::default() };
     !envelope.is_empty()
 }

@@ -14,6 +14,7 @@ pub(crate) mod members;
 #[cfg(test)]
 mod model_tests;
 pub(crate) mod moves;
+mod older_peers;
 pub(crate) mod outdated;
 pub(crate) mod peers;
 pub(crate) mod preferred_leaders;
@@ -34,7 +35,7 @@ use crate::level::FeatureLevel;
 use crate::limits::UNCONFIRMED_BROKERS_MAX;
 use crate::membership::Application;
 use crate::mutants::Mutant;
-use crate::peer_protocol::{BrokerStatus, Envelope};
+use crate::peer_protocol::{BrokerStatus, Envelope, EnvelopeFormat};
 use crate::replica::{Replica, Replicas};
 use crate::time::Instant;
 use commands::Commands;
@@ -56,6 +57,7 @@ pub(crate) struct Cluster {
     pub(crate) fencing: Fencing,
     pub(crate) members: MemberTracker,
     pub(crate) outdated: outdated::Outdated,
+    pub(crate) older_peers: older_peers::OlderPeers,
     pub(crate) calls: calls::Calls,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
@@ -222,6 +224,9 @@ impl Cluster {
         // Reject a broker that does not support the current feature level. It would misread our messages, store them,
         // and later halt on that data.
         let mut accepted = addressed && envelope.newest >= self.level();
+        if accepted {
+            self.older_peers.remove(from);
+        }
         if accepted && envelope.cluster == ClusterId::ZERO {
             if let (Some(formation), Some(message)) = (&mut self.formation, envelope.formation.take()) {
                 self.active_members.remove(&from);
@@ -229,24 +234,20 @@ impl Cluster {
             }
             return Ok(false);
         }
-        let may_have_joined = accepted && envelope.level >= FeatureLevel::SCALING;
         // Without an image, this broker may need the help of members that it does not know.
-        if may_have_joined && image.is_none() && [ClusterId::ZERO, envelope.cluster].contains(&self.id()) {
+        if accepted && image.is_none() && [ClusterId::ZERO, envelope.cluster].contains(&self.id()) {
             self.discovered(from);
         }
         match (&self.bootstrap, image) {
             (Some((bootstrap, _)), _) if envelope.cluster != bootstrap.cluster => accepted = false,
             (Some(_), Some(image)) if image.controllers().contains_key(&from) => {}
-            (Some(_), Some(image)) => {
-                match may_have_joined.then(|| self.accept_unlisted(envelope, image, is_current)) {
-                    Some(Some(is_accepted)) => return Ok(is_accepted),
-                    Some(None) | None => accepted = false,
-                }
-            }
-            (Some((bootstrap, _)), None) => accepted &= may_have_joined || bootstrap.voters().any(|it| it == from),
+            (Some(_), Some(image)) => match accepted.then(|| self.accept_unlisted(envelope, image, is_current)) {
+                Some(Some(is_accepted)) => return Ok(is_accepted),
+                Some(None) | None => accepted = false,
+            },
             // Do not warn: the sender may have received the bootstrap record before this broker.
             (None, _) if accepted => return Ok(false),
-            (None, _) => {}
+            (Some(_), None) | (None, _) => {}
         }
         if !accepted {
             self.strays = self.strays.saturating_add(1);
@@ -296,6 +297,7 @@ impl Cluster {
         self.peers.lost(node);
         // It may restart with a different version.
         self.newest.remove(&node);
+        self.older_peers.remove(node);
     }
 
     fn describe_stray(&self, node: NodeId, from: NodeId, envelope: &Envelope) -> String {
@@ -338,13 +340,19 @@ impl Cluster {
 
     /// Returns an empty envelope with no cluster id.
     pub(crate) fn empty_envelope(&self, config: &Config, to: NodeId) -> Envelope {
-        let newest = config.newest_level;
-        let level = if config.mutants.planted(Mutant::EnvelopeUngated) { newest } else { self.level() };
-        Envelope { from: config.node, to, level, newest, ..Envelope::default() }
+        let format = self.envelope_format(config);
+        Envelope { from: config.node, to, format, newest: config.newest_level, ..Envelope::default() }
     }
 
-    pub(crate) fn take_outbox(&mut self) -> impl Iterator<Item = Envelope> {
-        self.outbox.drain(..)
+    fn envelope_format(&self, config: &Config) -> EnvelopeFormat {
+        let is_ungated = config.mutants.planted(Mutant::EnvelopeUngated);
+        EnvelopeFormat::at(if is_ungated { config.newest_level } else { self.level() })
+    }
+
+    pub(crate) fn take_outbox(&mut self, config: &Config) -> impl Iterator<Item = Envelope> + use<'_> {
+        // The level may have risen since an envelope was started, and its later messages may need the new format.
+        let format = self.envelope_format(config);
+        self.outbox.drain(..).map(move |envelope| Envelope { format, ..envelope })
     }
 
     /// Returns the other brokers of the cluster, in ascending order.
@@ -431,16 +439,12 @@ impl Cluster {
         for other in others {
             let envelope = self.envelope(config, other);
             envelope.leading.extend(&leading);
-            // The envelope may have been started earlier in this step, before the level was raised.
-            if envelope.level >= FeatureLevel::BROKER_STATE {
+            if sends_status {
                 let sent = envelope.status.get_or_insert_default();
-                if envelope.level >= FeatureLevel::TIERED_STORAGE {
-                    sent.store.clone_from(&status.store);
-                }
-                if envelope.level >= FeatureLevel::LAST_COPY {
-                    sent.clock = status.clock;
-                }
-                (sent.disk_full, sent.stopping) = (status.disk_full, status.stopping);
+                sent.store.clone_from(&status.store);
+                sent.clock = status.clock;
+                sent.disk_full = status.disk_full;
+                sent.stopping = status.stopping;
                 sent.lists_all_leaders |= group.is_none() && !config.mutants.planted(Mutant::LeadsToldOnce);
                 sent.out_of_sync.extend(&out_of_sync);
                 sent.controller_log_ends.clone_from(&status.controller_log_ends);

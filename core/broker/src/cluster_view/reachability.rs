@@ -86,11 +86,7 @@ impl Cluster {
                 Some((group, local.max(self.peers.high_watermark(group))?))
             });
             let high_watermarks: Vec<_> = high_watermarks.collect();
-            let envelope = self.envelope(config, to);
-            // The envelope may have been started earlier in this step, before the level was raised.
-            if envelope.level >= FeatureLevel::LINKS
-                && let Some(status) = &mut envelope.status
-            {
+            if let Some(status) = &mut self.envelope(config, to).status {
                 status.reachability = Some(ReachabilityStatus { silent: silent.clone(), relayed });
                 // The receiver's coordinators need them for consumer lag.
                 if let Some(list) = &mut status.high_watermarks
@@ -115,11 +111,7 @@ impl Cluster {
         // A message takes one detour at most, so that it cannot circle.
         let relay = if is_own { self.peers.relay_of(to) } else { None };
         message.route = (relay.is_some() || !is_own).then_some((from, to));
-        let envelope = self.envelope(config, relay.unwrap_or(to));
-        // Just after an upgrade, the envelope may still have the old format. The message is then lost, and repeated.
-        if envelope.level >= message.level() {
-            envelope.coordinator_messages.push(message);
-        }
+        self.envelope(config, relay.unwrap_or(to)).coordinator_messages.push(message);
     }
 
     fn update_suspected(&mut self, now: Instant, silent: &[NodeId], image: &Image, config: &Config) {

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::record::{BootstrapRecord, uuid, wire::BootstrapRecord as WireBootstrapRecord};
 use crate::id::{ClusterId, DirectoryId, NodeId, ReplicaId};
-use crate::level::FeatureLevel;
 use crate::limits::VOTERS_MAX;
 use crate::membership::Application;
 use crate::membership::wire::ApplicationRecord;
@@ -60,8 +59,7 @@ pub enum Message {
         /// The `renews` value of the request.
         renews: u64,
     },
-    /// Responds to [`Message::Join`] from a node id that is not a member. This message and the following ones require
-    /// feature level 9.
+    /// Responds to [`Message::Join`] from a node id that is not a member.
     ApplicationWanted {
         /// The sender's data directory.
         directory: DirectoryId,
@@ -105,7 +103,6 @@ pub(crate) struct Wire {
     join: Option<Join>,
     #[prost(message, optional, tag = "5")]
     admitted: Option<Admitted>,
-    /// Since envelope version 11.
     #[prost(oneof = "Scaling", tags = "6, 7, 8, 9")]
     scaling: Option<Scaling>,
 }
@@ -200,16 +197,6 @@ const HOST_BYTES_MAX: usize = 255;
 const REASON_BYTES_MAX: usize = 1_024;
 
 impl Message {
-    /// Returns the lowest feature level whose envelopes can carry the message.
-    pub(crate) fn level(&self) -> FeatureLevel {
-        match self {
-            Self::Hello { .. } | Self::Formed { .. } | Self::Join { .. } | Self::Admitted { .. } => FeatureLevel::FIRST,
-            Self::ApplicationWanted { .. } | Self::Apply { .. } | Self::Refused { .. } | Self::Removed { .. } => {
-                FeatureLevel::SCALING
-            }
-        }
-    }
-
     pub(crate) fn to_wire(&self) -> Wire {
         match self {
             Self::Hello { directory, voters, pledge: vote, nonce, echo } => Wire {

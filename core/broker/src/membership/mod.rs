@@ -214,8 +214,6 @@ pub enum MembershipChange {
 pub struct PeerTable {
     /// The cluster of which this node is a member, or zero.
     pub cluster: ClusterId,
-    /// Whether the cluster is known to be at a feature level at which nodes can join.
-    pub is_scalable: bool,
     /// The other members, or `None` while this node has no metadata image.
     pub members: Option<BTreeMap<NodeId, PeerEntry>>,
     /// The nodes that have left the cluster, with their data directories. A node id may have joined again since.

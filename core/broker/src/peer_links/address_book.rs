@@ -59,12 +59,13 @@ impl AddressBook {
     }
 
     /// Records an inbound connection.
-    pub fn connected(&mut self, node: NodeId, introduction: Option<Introduction>) {
+    pub fn connected(&mut self, node: NodeId, introduction: Introduction) {
         self.connected.insert(node);
-        match introduction.filter(|introduction| !self.is_foreign(introduction)) {
-            Some(introduction) => self.introduced.insert(node, introduction),
-            None => self.introduced.remove(&node),
-        };
+        if self.is_foreign(&introduction) {
+            self.introduced.remove(&node);
+        } else {
+            self.introduced.insert(node, introduction);
+        }
     }
 
     /// Records that a node has no inbound connection.

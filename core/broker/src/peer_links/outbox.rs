@@ -1,7 +1,7 @@
 //! Decides what a link sends first, and what it drops.
 //!
-//! Below feature level 14, envelopes leave in order on one connection, and a full queue drops the newest. From that
-//! level on, entries, snapshot pieces and dead letters take the data lane, and everything else the control lane.
+//! Entries, snapshot pieces and dead letters take the data lane. Everything else takes the control lane, which keeps
+//! its order, and drops the newest envelope when it is full.
 //!
 //! The data lane is a fair queue of *flows*, one for each receiving replica. A flow keeps its order, and all flows get
 //! the same share of the bytes, so a small write does not wait for the backlog of other partitions.
@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::id::{Index, RaftGroupId, ReplicaId, Term};
-use crate::level::FeatureLevel;
+use crate::mutants::{Mutant, Mutants};
 use crate::peer_protocol::{CoordinatorMessage, Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
 
 /// The estimated memory overhead of each envelope, message and entry, on top of its payload.
@@ -134,8 +134,7 @@ struct Unconfirmed {
 /// The messages that wait for one link.
 #[derive(Default, Debug)]
 pub struct Outbox {
-    /// Whether the host can open a second connection.
-    can_split: bool,
+    mutants: Mutants,
     envelopes_max: usize,
     control: VecDeque<Envelope>,
     control_bytes: usize,
@@ -154,8 +153,8 @@ pub struct Outbox {
 
 impl Outbox {
     /// Creates an outbox whose control lane holds up to `envelopes_max` envelopes.
-    pub fn new(can_split: bool, envelopes_max: usize) -> Self {
-        Self { can_split, envelopes_max, ..Self::default() }
+    pub fn new(envelopes_max: usize, mutants: Mutants) -> Self {
+        Self { mutants, envelopes_max, ..Self::default() }
     }
 
     /// Whether the host must open the connection of the data lane.
@@ -183,7 +182,7 @@ impl Outbox {
 
     /// Queues an envelope. Each lane holds up to `bytes_max` bytes, or one envelope or message of any size.
     pub fn push(&mut self, mut envelope: Envelope, bytes_max: usize) {
-        if self.can_split && envelope.level >= FeatureLevel::LINKS && envelope.formation.is_none() {
+        if envelope.formation.is_none() && !self.mutants.planted(Mutant::HeartbeatsBehindBatches) {
             self.take_data(&mut envelope);
             while self.data_bytes > bytes_max && self.data.len() > 1 {
                 self.drop_last();
@@ -203,8 +202,8 @@ impl Outbox {
     }
 
     fn take_data(&mut self, envelope: &mut Envelope) {
-        let Envelope { cluster, from, to, level, newest, .. } = *envelope;
-        self.header = Some(Envelope { cluster, from, to, level, newest, ..Envelope::default() });
+        let Envelope { cluster, from, to, format, newest, .. } = *envelope;
+        self.header = Some(Envelope { cluster, from, to, format, newest, ..Envelope::default() });
         let is_idle = self.data.is_empty() && !self.is_writing;
         let is_data = |message: &mut GroupMessage| match message.raft.kind {
             // A request that waits for the controller must not wait for a batch.
@@ -355,6 +354,6 @@ impl Outbox {
     /// Drops everything, because the connections have ended or could not be opened. The messages are stale by then.
     pub fn clear(&mut self) {
         let dropped = self.dropped + (self.control.len() + self.data.len()) as u64;
-        *self = Self { dropped, header: self.header.take(), ..Self::new(self.can_split, self.envelopes_max) };
+        *self = Self { dropped, header: self.header.take(), ..Self::new(self.envelopes_max, self.mutants) };
     }
 }

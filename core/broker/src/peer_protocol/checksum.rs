@@ -12,7 +12,7 @@
 use crc32c::{crc32c, crc32c_append};
 
 use super::snapshot::piece;
-use super::{BadEnvelope, Envelope};
+use super::{BadEnvelope, Envelope, EnvelopeFormat};
 use crate::batch_entry::{has_damaged_batch, is_batch};
 use crate::level::FeatureLevel;
 
@@ -28,12 +28,12 @@ impl Envelope {
     ///
     /// # Errors
     ///
-    /// Fails if the length is damaged, or the format is unknown.
+    /// Fails if the length is damaged, or the format is not supported.
     pub fn check_start(start: &[u8; Self::START_BYTES], newest: FeatureLevel) -> Result<(), BadEnvelope> {
         let version = u16::from_be_bytes([start[4], start[5]]);
-        let level = newest.of_envelope(version).ok_or(BadEnvelope::Version(version))?;
+        let format = EnvelopeFormat::parse(version, newest)?;
         let is_complement = (0..4).all(|at| start[at] == !start[10 + at]);
-        if level >= FeatureLevel::LAST_COPY && !is_complement {
+        if format.has_checksum() && !is_complement {
             return Err(BadEnvelope::Checksum);
         }
         Ok(())
@@ -87,10 +87,10 @@ mod tests {
         entry(EntryKind::Produce, builder.build())
     }
 
-    fn append(level: FeatureLevel, entries: Vec<RaftEntry>) -> Envelope {
+    fn append(format: EnvelopeFormat, entries: Vec<RaftEntry>) -> Envelope {
         let message =
             GroupMessage { raft: RaftMessage { entries, ..RaftMessage::default() }, ..GroupMessage::default() };
-        Envelope { level, messages: vec![message], ..Envelope::default() }
+        Envelope { format, messages: vec![message], ..Envelope::default() }
     }
 
     /// Reads a frame as a host does.
@@ -109,7 +109,7 @@ mod tests {
             commands: vec!["command".into()],
             copies: vec![piece],
             status: Some(Box::new(BrokerStatus { disk_full: true, ..BrokerStatus::default() })),
-            ..append(FeatureLevel::NEWEST, entries)
+            ..append(EnvelopeFormat::V19, entries)
         };
         let mut frame = sent.encode().concat();
         assert_eq!(read(&frame).as_ref(), Ok(&sent));
@@ -126,15 +126,15 @@ mod tests {
 
     #[test]
     fn batch_that_was_damaged_before_encoding_ends_only_its_append() {
-        for (level, value_bytes) in
-            [(FeatureLevel::NEWEST, 10), (FeatureLevel::NEWEST, 4_000), (FeatureLevel::LINKS, 10)]
+        for (format, value_bytes) in
+            [(EnvelopeFormat::V19, 10), (EnvelopeFormat::V19, 4_000), (EnvelopeFormat::V18, 10)]
         {
             let mut damaged = batch(value_bytes);
             let mut data = damaged.data.to_vec();
             data[70] ^= 1;
             damaged.data = data.into();
-            let mut sent = append(level, vec![batch(1), damaged, batch(2)]);
-            sent.messages.extend(append(level, vec![batch(3)]).messages);
+            let mut sent = append(format, vec![batch(1), damaged, batch(2)]);
+            sent.messages.extend(append(format, vec![batch(3)]).messages);
             let received = read(&sent.encode().concat()).unwrap();
             let entries: Vec<_> = received.messages.into_iter().map(|message| message.raft.entries).collect();
             assert_eq!(entries, [[batch(1)], [batch(3)]]);

@@ -9,7 +9,6 @@ use super::BadEnvelope;
 use super::share::{self, CallId, ShareBody, ShareMessage};
 use crate::id::{Index, NodeId, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
-use crate::level::FeatureLevel;
 
 /// A message about one producer's transaction in one partition, or about a share group's state there.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,10 +83,9 @@ pub(super) struct Wire {
     coordinator_epoch: i32,
     #[prost(message, optional, tag = "15")]
     share: Option<share::Wire>,
-    /// Empty, or two node ids. Since envelope version 16.
+    /// Empty, or two node ids.
     #[prost(uint32, repeated, tag = "16")]
     route: Vec<u32>,
-    /// Since envelope version 18.
     #[prost(bytes = "bytes", tag = "17")]
     batch: Bytes,
 }
@@ -110,18 +108,6 @@ impl CoordinatorMessage {
                 | CoordinatorBody::DeadLetters { .. }
                 | CoordinatorBody::DeadLettersWritten { .. }
         )
-    }
-
-    /// Returns the lowest feature level whose envelopes can carry the message.
-    pub(crate) fn level(&self) -> FeatureLevel {
-        if matches!(self.body, CoordinatorBody::DeadLetters { .. } | CoordinatorBody::DeadLettersWritten { .. }) {
-            return FeatureLevel::DEAD_LETTERS;
-        }
-        match self.route {
-            Some(_) => FeatureLevel::LINKS,
-            None if self.is_about_share_group() => FeatureLevel::SHARE_GROUPS,
-            None => FeatureLevel::TRANSACTIONS,
-        }
     }
 
     /// Returns the call and the batch if the message carries dead letters.

@@ -10,6 +10,7 @@
 
 mod checksum;
 mod coordinator;
+mod format;
 pub(crate) mod members;
 pub(crate) mod moves;
 pub(crate) mod reachability;
@@ -30,6 +31,7 @@ use snapshot::{decode_snapshot_message, encode_snapshot_message, piece};
 pub use crate::segment_range::SegmentRange;
 pub(crate) use coordinator::CoordinatorBody;
 pub use coordinator::CoordinatorMessage;
+pub use format::EnvelopeFormat;
 pub use repair::RepairMessage;
 pub(crate) use share::{CallId, ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
 pub use snapshot::{Offer, SnapshotBody, SnapshotMessage};
@@ -44,8 +46,8 @@ pub struct Envelope {
     pub from: NodeId,
     /// The receiver.
     pub to: NodeId,
-    /// The feature level that selects the wire format.
-    pub level: FeatureLevel,
+    /// The wire format.
+    pub format: EnvelopeFormat,
     /// The newest feature level that the sender supports.
     pub newest: FeatureLevel,
     /// Raft messages between replicas.
@@ -175,7 +177,9 @@ impl MessageKind {
 pub enum BadEnvelope {
     /// The frame is shorter than its header, or exceeds the size limit.
     Truncated,
-    /// This broker does not support the format version.
+    /// The sender runs an older release than the previous one, or that release below its newest feature level.
+    Older,
+    /// This broker does not know the format version.
     Version(u16),
     /// The header is malformed.
     Header(String),
@@ -189,6 +193,7 @@ impl std::fmt::Display for BadEnvelope {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Truncated => write!(f, "the envelope is truncated"),
+            Self::Older => write!(f, "the envelope has a format that this version no longer supports"),
             Self::Version(version) => write!(
                 f,
                 "envelope format {version} is not supported by this version: run a version that supports the \
@@ -222,7 +227,6 @@ mod wire {
         pub(super) formation: Option<crate::formation::Wire>,
         #[prost(message, repeated, tag = "7")]
         pub(super) copies: Vec<Copy>,
-        /// Versions that predate feature levels neither send nor read this field, which is harmless.
         #[prost(uint32, tag = "9")]
         pub(super) newest: u32,
         /// Whether `quiescent` is present, as it may be empty. `quiescent` alternates Raft group ids and terms.
@@ -230,10 +234,8 @@ mod wire {
         pub(super) lists: bool,
         #[prost(uint64, repeated, tag = "11")]
         pub(super) quiescent: Vec<u64>,
-        /// Since version 7.
         #[prost(message, optional, tag = "12")]
         pub(super) status: Option<super::status::Wire>,
-        /// Since version 8.
         #[prost(message, repeated, tag = "13")]
         pub(super) coordinator_messages: Vec<super::coordinator::Wire>,
     }
@@ -336,8 +338,8 @@ impl Envelope {
         if self.messages.iter().map(payload_bytes).chain(others).sum::<usize>() <= bytes_max {
             return send(self);
         }
-        let Self { cluster, from, to, level, newest, .. } = self;
-        let empty = || Self { cluster, from, to, level, newest, ..Self::default() };
+        let Self { cluster, from, to, format, newest, .. } = self;
+        let empty = || Self { cluster, from, to, format, newest, ..Self::default() };
         let (leading, formation, quiescent, status) = (self.leading, self.formation, self.quiescent, self.status);
         let mut parts = vec![Self {
             leading,
@@ -384,7 +386,7 @@ impl Envelope {
             formation: self.formation.as_ref().map(Message::to_wire),
             copies: self.copies.iter().map(encode_snapshot_message).collect(),
             newest: self.newest.0,
-            status: self.status.as_deref().map(|status| status.to_wire(self.level)),
+            status: self.status.as_deref().map(BrokerStatus::to_wire),
             coordinator_messages: self.coordinator_messages.iter().map(CoordinatorMessage::to_wire).collect(),
         };
         let payloads: Vec<Bytes> = self
@@ -396,13 +398,13 @@ impl Envelope {
             .filter(|payload| !payload.is_empty())
             .collect();
         let header_length = header.encoded_len();
-        let has_checksum = self.level >= FeatureLevel::LAST_COPY;
+        let has_checksum = self.format.has_checksum();
         let head_length = 6 + header_length + if has_checksum { 8 } else { 0 };
         let total = head_length + payloads.iter().map(Bytes::len).sum::<usize>();
         let total = u32::try_from(total).expect("an envelope's length fits in u32");
         let mut head = Vec::with_capacity(4 + head_length);
         head.put_u32(total);
-        head.put_u16(self.level.formats().envelope);
+        head.put_u16(self.format as u16);
         head.put_u32(u32::try_from(header_length).expect("a header's length fits in u32"));
         if has_checksum {
             head.put_u32(!total);
@@ -423,15 +425,15 @@ impl Envelope {
     ///
     /// # Errors
     ///
-    /// Fails if the frame is malformed, does not match its checksum, or was written by a newer version.
+    /// Fails if the frame is malformed, does not match its checksum, or has an unsupported format.
     pub fn decode(frame: Bytes, newest: FeatureLevel) -> Result<Self, BadEnvelope> {
         if frame.len() < 6 || frame.len() > ENVELOPE_BYTES_MAX as usize {
             return Err(BadEnvelope::Truncated);
         }
         let version = u16::from_be_bytes([frame[0], frame[1]]);
-        let level = newest.of_envelope(version).ok_or(BadEnvelope::Version(version))?;
+        let format = EnvelopeFormat::parse(version, newest)?;
         let header_length = u32::from_be_bytes([frame[2], frame[3], frame[4], frame[5]]) as usize;
-        let has_checksum = level >= FeatureLevel::LAST_COPY;
+        let has_checksum = format.has_checksum();
         let word = if has_checksum { 4 } else { 0 };
         let header_end = header_length.saturating_add(6 + word);
         if header_end > frame.len() - word {
@@ -442,7 +444,7 @@ impl Envelope {
         if header.encoded_len() != header_length {
             return Err(BadEnvelope::Header("it contains fields that this version does not support".into()));
         }
-        let mut envelope = Self::from_wire(header, level, Payloads { rest: frame.slice(header_end + word..) })?;
+        let mut envelope = Self::from_wire(header, format, Payloads { rest: frame.slice(header_end + word..) })?;
         let (head, rest) = frame.split_at(header_end);
         if has_checksum && !rest.starts_with(&envelope.checksum(head).to_be_bytes()) {
             return Err(BadEnvelope::Checksum);
@@ -451,8 +453,7 @@ impl Envelope {
         Ok(envelope)
     }
 
-    fn from_wire(header: wire::Header, level: FeatureLevel, mut payloads: Payloads) -> Result<Self, BadEnvelope> {
-        let version = level.formats().envelope;
+    fn from_wire(header: wire::Header, format: EnvelopeFormat, mut payloads: Payloads) -> Result<Self, BadEnvelope> {
         let cluster: [u8; 16] = header
             .cluster
             .as_ref()
@@ -482,26 +483,15 @@ impl Envelope {
                 Some(Message::parse(wire).ok_or_else(|| BadEnvelope::Header("malformed formation message".into()))?)
             }
         };
-        if formation.as_ref().is_some_and(|message| level < message.level()) {
-            return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry this formation message")));
-        }
-        if header.status.as_ref().is_some_and(|status| level < status.level()) {
-            return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry this broker status")));
-        }
         let coordinator_messages: Vec<_> =
             header.coordinator_messages.into_iter().map(CoordinatorMessage::from_wire).collect::<Result<_, _>>()?;
-        if coordinator_messages.iter().any(|message| level < message.level()) {
-            return Err(BadEnvelope::Header(format!(
-                "envelope format {version} cannot carry these coordinator messages"
-            )));
-        }
         Ok(Self {
             coordinator_messages,
             status: header.status.map(|wire| Box::new(BrokerStatus::from_wire(wire))),
             cluster: ClusterId(cluster),
             from: NodeId(header.from),
             to: NodeId(header.to),
-            level,
+            format,
             newest: FeatureLevel(header.newest),
             messages,
             leading: pairs(&header.leading),

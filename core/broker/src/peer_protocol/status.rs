@@ -7,7 +7,6 @@ use super::moves::{self, MovesStatus};
 use super::reachability::{self, ReachabilityStatus};
 use crate::collections::CollectTree;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
-use crate::level::FeatureLevel;
 use crate::object_store::{AuditState, StoreHealth, StoreStatus, Verdict};
 use crate::time::{Duration, Timestamp};
 
@@ -41,10 +40,6 @@ pub struct BrokerStatus {
     pub(crate) reachability: Option<ReachabilityStatus>,
 }
 
-/// Release 0.2.0 rejects unknown fields, but ignores unknown ids in `controller_log_ends`. Below feature level 9,
-/// that map therefore also carries [`BrokerStatus::deleted_below`], with this bit set in the keys.
-const DELETED_BELOW: u64 = 1 << 63;
-
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Wire {
     #[prost(bool, tag = "1")]
@@ -59,18 +54,14 @@ pub(super) struct Wire {
     high_watermarks: Option<WireOffsets>,
     #[prost(btree_map = "uint64, uint64", tag = "6")]
     controller_log_ends: BTreeMap<u64, u64>,
-    /// This field and the following ones exist since envelope version 11.
     #[prost(btree_map = "uint64, int64", tag = "7")]
     deleted_below: BTreeMap<u64, i64>,
-    /// Since envelope version 14.
     #[prost(message, optional, tag = "8")]
     members: Option<members::Wire>,
     #[prost(message, optional, tag = "9")]
     moves: Option<moves::Wire>,
-    /// Since envelope version 15.
     #[prost(message, optional, tag = "10")]
     store: Option<WireStore>,
-    /// Since envelope version 16.
     #[prost(message, optional, tag = "11")]
     reachability: Option<reachability::Wire>,
     /// Since envelope version 19.
@@ -87,7 +78,7 @@ struct WireStore {
     error: Option<String>,
     #[prost(uint64, tag = "3")]
     error_age_micros: u64,
-    /// The positions in [`VERDICTS`] and [`AUDITS`], which like the last field exist since envelope version 17.
+    /// The positions in [`VERDICTS`] and [`AUDITS`].
     #[prost(uint32, tag = "4")]
     verdict: u32,
     #[prost(uint32, tag = "5")]
@@ -112,16 +103,16 @@ fn position<T: PartialEq>(all: &[T], value: &T) -> u32 {
 }
 
 impl WireStore {
-    fn new(status: &StoreStatus, level: FeatureLevel) -> Self {
+    fn new(status: &StoreStatus) -> Self {
         let (age, error) = status.last_error.clone().unzip();
-        let health = position(&HEALTHS, &status.health);
-        let mut wire = Self { health, error, error_age_micros: age.unwrap_or_default().0, ..Self::default() };
-        if level >= FeatureLevel::STORE_COUNTER {
-            wire.verdict = position(&VERDICTS, &status.verdict);
-            wire.audit = position(&AUDITS, &status.audit);
-            wire.is_harmless = status.is_harmless;
+        Self {
+            health: position(&HEALTHS, &status.health),
+            error,
+            error_age_micros: age.unwrap_or_default().0,
+            verdict: position(&VERDICTS, &status.verdict),
+            audit: position(&AUDITS, &status.audit),
+            is_harmless: status.is_harmless,
         }
-        wire
     }
 
     fn parse(self) -> StoreStatus {
@@ -131,27 +122,6 @@ impl WireStore {
             verdict: VERDICTS.get(self.verdict as usize).copied().unwrap_or_default(),
             is_harmless: self.is_harmless,
             audit: AUDITS.get(self.audit as usize).copied().unwrap_or_default(),
-        }
-    }
-}
-
-impl Wire {
-    /// Returns the lowest feature level whose envelopes can carry this status.
-    pub(super) fn level(&self) -> FeatureLevel {
-        if self.clock.is_some() {
-            FeatureLevel::LAST_COPY
-        } else if self.store.as_ref().is_some_and(|store| store.verdict != 0 || store.audit != 0 || store.is_harmless) {
-            FeatureLevel::STORE_COUNTER
-        } else if self.reachability.is_some() {
-            FeatureLevel::LINKS
-        } else if self.store.is_some() {
-            FeatureLevel::TIERED_STORAGE
-        } else if self.members.is_some() {
-            FeatureLevel::MEMBER_GOSSIP
-        } else if self.deleted_below.is_empty() && self.moves.is_none() {
-            FeatureLevel::BROKER_STATE
-        } else {
-            FeatureLevel::SCALING
         }
     }
 }
@@ -174,7 +144,7 @@ struct WireReplica {
 }
 
 impl BrokerStatus {
-    pub(super) fn to_wire(&self, level: FeatureLevel) -> Wire {
+    pub(super) fn to_wire(&self) -> Wire {
         let out_of_sync = self.out_of_sync.iter().map(|(group, node)| WireReplica { group: group.0, node: node.0 });
         let Self { disk_full, stopping, lists_all_leaders, .. } = *self;
         let high_watermarks = self.high_watermarks.as_ref().map(|list| {
@@ -182,52 +152,38 @@ impl BrokerStatus {
             WireOffsets { groups, offsets }
         });
         let log_ends = self.controller_log_ends.iter().map(|(replica, end)| (replica.0, end.0));
-        let mut wire = Wire {
+        Wire {
             disk_full,
             stopping,
             lists_all_leaders,
             out_of_sync: out_of_sync.collect(),
             high_watermarks,
             controller_log_ends: log_ends.collect_map(),
+            deleted_below: self.deleted_below.iter().map(|(group, end)| (group.0, end.0)).collect_map(),
+            members: self.members.to_wire(),
+            moves: self.moves.to_wire(),
+            store: (self.store != StoreStatus::default()).then(|| WireStore::new(&self.store)),
             reachability: self.reachability.as_ref().map(ReachabilityStatus::to_wire),
-            ..Wire::default()
-        };
-        let deleted = self.deleted_below.iter().map(|(group, end)| (group.0, end.0));
-        if level < FeatureLevel::SCALING {
-            wire.controller_log_ends.extend(deleted.map(|(group, end)| (group | DELETED_BELOW, end.cast_unsigned())));
-        } else {
-            wire.deleted_below = deleted.collect_map();
-            wire.members = self.members.to_wire();
-            wire.moves = self.moves.to_wire();
+            clock: self.clock.map(|clock| clock.0),
         }
-        if level >= FeatureLevel::LAST_COPY {
-            wire.clock = self.clock.map(|clock| clock.0);
-        }
-        if level >= FeatureLevel::TIERED_STORAGE && self.store != StoreStatus::default() {
-            wire.store = Some(WireStore::new(&self.store, level));
-        }
-        wire
     }
 
-    pub(super) fn from_wire(mut wire: Wire) -> Self {
-        let deleted = wire.controller_log_ends.split_off(&DELETED_BELOW).into_iter();
-        let deleted = deleted.map(|(key, end)| (key ^ DELETED_BELOW, end.cast_signed())).chain(wire.deleted_below);
-        let deleted_below = deleted.map(|(group, end)| (RaftGroupId(group), Offset(end))).collect();
+    pub(super) fn from_wire(wire: Wire) -> Self {
+        let deleted_below = wire.deleted_below.into_iter().map(|(group, end)| (RaftGroupId(group), Offset(end)));
         let out_of_sync = wire.out_of_sync.iter().map(|replica| (RaftGroupId(replica.group), NodeId(replica.node)));
         let Wire { disk_full, stopping, lists_all_leaders, .. } = wire;
         let high_watermarks = wire.high_watermarks.map(|WireOffsets { groups, offsets }| {
             groups.into_iter().map(RaftGroupId).zip(offsets.into_iter().map(Offset)).collect()
         });
         let log_ends = wire.controller_log_ends.into_iter().map(|(replica, end)| (ReplicaId(replica), Index(end)));
-        let (out_of_sync, controller_log_ends) = (out_of_sync.collect(), log_ends.collect());
         Self {
             disk_full,
             stopping,
             lists_all_leaders,
-            out_of_sync,
+            out_of_sync: out_of_sync.collect(),
             high_watermarks,
-            controller_log_ends,
-            deleted_below,
+            controller_log_ends: log_ends.collect(),
+            deleted_below: deleted_below.collect(),
             clock: wire.clock.map(Timestamp),
             store: wire.store.map(WireStore::parse).unwrap_or_default(),
             members: wire.members.map(MembersStatus::from_wire).unwrap_or_default(),

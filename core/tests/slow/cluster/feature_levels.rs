@@ -2,6 +2,7 @@
 //! From then on the older version is refused, by the others and by its own disk.
 
 use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Input;
 use tidelog_broker::halt::Halt;
 use tidelog_protocol::id::{ConnId, FileKind, NodeId, RaftGroupId};
 use tidelog_protocol::kafka::ErrorCode;
@@ -178,4 +179,26 @@ fn the_level_is_not_raised_while_a_broker_is_away_that_was_lost_during_a_recover
         cluster.ready();
     }
     assert_eq!(upgrade(&mut cluster).0, ErrorCode::InvalidUpdateVersion, "broker {away} is away");
+}
+
+#[test]
+fn older_member_makes_a_broker_unready_only_below_the_level_of_the_previous_release() {
+    let [one, two, _] = NODES;
+    let stranger = NodeId(9);
+    for (level, peer, is_ready) in [(13, two, false), (13, stranger, true), (16, two, true)] {
+        let mut cluster = new_cluster([FeatureLevel(level); 3]);
+        cluster.cut_off.insert(two);
+        cluster.wait_until("the others are ready", |it| it.nodes[&one].broker.status().ready);
+        for _ in 0..2 {
+            cluster.inputs.push_back((one, Input::OlderPeer { node: peer }));
+            cluster.settle();
+        }
+        let waiting_for = cluster.nodes[&one].broker.status().waiting_for;
+        assert_eq!(waiting_for.is_empty(), is_ready, "level {level}, broker {peer}: {waiting_for}");
+        assert!(is_ready || waiting_for.contains("cluster upgrade") && waiting_for.contains("stop all nodes"));
+        assert_eq!(cluster.notes.iter().filter(|(_, note)| note.contains("older protocol")).count(), 1);
+
+        cluster.cut_off.clear();
+        cluster.ready();
+    }
 }

@@ -6,9 +6,11 @@ use tidelog_broker::controller::image::{Controller, Image};
 use tidelog_broker::controller::moves::Cause;
 use tidelog_broker::controller::snapshot::SnapshotError;
 use tidelog_broker::formation::{Message, NoRecord, Record, Role, Written};
+use tidelog_broker::object_store::StoreHealth;
 use tidelog_broker::peer_protocol::{BadEnvelope, Envelope};
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use crate::support::codec::unhex;
 use crate::support::controller::{CLUSTER, Cluster, assigned, register};
@@ -76,30 +78,6 @@ fn snapshot_of_version_6_is_written_and_read() {
 }
 
 #[test]
-fn envelopes_of_version_11_are_written_and_read() {
-    let decode = |frame: Bytes| {
-        assert_eq!(Envelope::decode(frame.clone(), OLDER), Err(BadEnvelope::Version(11)));
-        let envelope = Envelope::decode(frame.clone(), FeatureLevel::SCALING).unwrap();
-        assert_eq!(envelope.encode().concat()[4..], frame);
-        envelope
-    };
-    let envelopes: Vec<_> = samples(include_str!("../../golden/envelopes_v11.hex")).into_iter().map(decode).collect();
-    let status = envelopes[0].status.as_ref().unwrap();
-    assert_eq!(status.deleted_below, [(RaftGroupId(20), Offset(99))]);
-    // The fields for moves are private.
-    let text = format!("{status:?}");
-    for field in ["BrokerDown", "remaining_bytes: 1000", "bytes: 500", "is_stopped: true", "used_bytes: 8000"] {
-        assert!(text.contains(field), "{text}");
-    }
-    let directory = DirectoryId([4; 16]);
-    let other = DirectoryId([1; 16]);
-    assert_eq!(envelopes[1].formation, Some(Message::ApplicationWanted { directory }));
-    assert!(matches!(envelopes[2].formation, Some(Message::Apply { cluster: CLUSTER, .. })));
-    assert_eq!(envelopes[3].formation, Some(Message::Refused { directory, refused: other, reason: "why".into() }));
-    assert_eq!(envelopes[4].formation, Some(Message::Removed { directory, removed: other }));
-}
-
-#[test]
 fn formation_record_of_version_11_is_read() {
     let golden = samples(include_str!("../../golden/formation_member_v11.hex")).remove(0);
     assert_eq!(Written::decode(&golden, OLDER), Err(NoRecord::Version(11)));
@@ -129,25 +107,6 @@ fn command_of_version_11_and_snapshot_of_version_10_are_written_and_read() {
 }
 
 #[test]
-fn envelope_of_version_16_is_written_and_read() {
-    let frame = samples(include_str!("../../golden/envelopes_v16.hex")).remove(0);
-    assert_eq!(Envelope::decode(frame.clone(), FeatureLevel::TIERED_STORAGE), Err(BadEnvelope::Version(16)));
-    let envelope = Envelope::decode(frame.clone(), FeatureLevel::LINKS).unwrap();
-    assert_eq!(envelope.encode().concat()[4..], frame);
-    // The fields are private.
-    let text = format!("{envelope:?}");
-    let [one, two, three, four] = [1, 2, 3, 4].map(NodeId);
-    let group = RaftGroupId(20);
-    for field in [
-        format!("silent: [{four:?}]"),
-        format!("node: {three:?}, leading: {:?}, out_of_sync: {:?}", [(group, Term(2))], [(group, one)]),
-        format!("route: {:?}", Some((three, two))),
-    ] {
-        assert!(text.contains(&field), "{text}");
-    }
-}
-
-#[test]
 fn commands_of_version_12_and_snapshot_of_version_11_are_written_and_read() {
     let level = FeatureLevel::STORE_COUNTER;
     let mut cluster = founders(level);
@@ -168,23 +127,42 @@ fn commands_of_version_12_and_snapshot_of_version_11_are_written_and_read() {
 }
 
 #[test]
-fn envelope_of_version_17_is_written_and_read() {
-    let frame = samples(include_str!("../../golden/envelopes_v17.hex")).remove(0);
-    assert_eq!(Envelope::decode(frame.clone(), FeatureLevel::LINKS), Err(BadEnvelope::Version(17)));
-    let envelope = Envelope::decode(frame.clone(), FeatureLevel::STORE_COUNTER).unwrap();
-    assert_eq!(envelope.encode().concat()[4..], frame);
-    let text = format!("{envelope:?}");
-    assert!(text.contains("health: Outdated, last_error: None, verdict: Behind, audit: Lacking"), "{text}");
-}
+fn envelopes_of_version_18_are_written_and_read() {
+    let decode = |frame: Bytes| {
+        let envelope = Envelope::decode(frame.clone(), FeatureLevel::PREVIOUS_RELEASE).unwrap();
+        assert_eq!(envelope.encode().concat()[4..], frame);
+        envelope
+    };
+    let envelopes: Vec<_> = samples(include_str!("../../golden/envelopes_v18.hex")).into_iter().map(decode).collect();
+    let [dead_letters, moves, wanted, apply, refused, removed, store_error, relay, outdated_store] = &envelopes[..]
+    else {
+        panic!("the file has {} envelopes", envelopes.len());
+    };
+    // Most fields are private.
+    let has = |envelope: &Envelope, fields: &[&str]| {
+        let text = format!("{envelope:?}");
+        assert!(fields.iter().all(|field| text.contains(field)), "{fields:?}: {text}");
+    };
+    has(dead_letters, &["call: (2, 9), batch: b\"batch\"", "Err(MESSAGE_TOO_LARGE)"]);
+    assert_eq!(moves.status.as_ref().unwrap().deleted_below, [(RaftGroupId(20), Offset(99))]);
+    has(moves, &["BrokerDown", "remaining_bytes: 1000", "bytes: 500", "is_stopped: true", "used_bytes: 8000"]);
 
-#[test]
-fn envelope_of_version_18_is_written_and_read() {
-    let frame = samples(include_str!("../../golden/envelopes_v18.hex")).remove(0);
-    assert_eq!(Envelope::decode(frame.clone(), FeatureLevel::STORE_COUNTER), Err(BadEnvelope::Version(18)));
-    let envelope = Envelope::decode(frame.clone(), FeatureLevel::DEAD_LETTERS).unwrap();
-    assert_eq!(envelope.encode().concat()[4..], frame);
-    let text = format!("{envelope:?}");
-    assert!(text.contains("call: (2, 9), batch: b\"batch\"") && text.contains("Err(MESSAGE_TOO_LARGE)"), "{text}");
+    let directory = DirectoryId([4; 16]);
+    let other = DirectoryId([1; 16]);
+    assert_eq!(wanted.formation, Some(Message::ApplicationWanted { directory }));
+    assert!(matches!(apply.formation, Some(Message::Apply { cluster: CLUSTER, .. })));
+    assert_eq!(refused.formation, Some(Message::Refused { directory, refused: other, reason: "why".into() }));
+    assert_eq!(removed.formation, Some(Message::Removed { directory, removed: other }));
+
+    let store = &store_error.status.as_ref().unwrap().store;
+    assert_eq!(store.health, StoreHealth::MarkerMissing);
+    assert_eq!(store.last_error, Some((Duration::from_secs(2), "why".into())));
+    has(outdated_store, &["health: Outdated, last_error: None, verdict: Behind, audit: Lacking"]);
+
+    let [one, two, three, four] = [1, 2, 3, 4].map(NodeId);
+    let group = RaftGroupId(20);
+    has(relay, &[&format!("silent: [{four:?}]"), &format!("route: {:?}", Some((three, two)))]);
+    has(relay, &[&format!("node: {three:?}, leading: {:?}, out_of_sync: {:?}", [(group, Term(2))], [(group, one)])]);
 }
 
 #[test]

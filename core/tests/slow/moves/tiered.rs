@@ -1,10 +1,8 @@
 //! Tiered topics on whole brokers: their configs, their moves and recoveries, and what brokers report about them.
 
-use bytes::Bytes;
 use tidelog_broker::broker::Metrics;
 use tidelog_broker::membership::ControllerRecovery;
 use tidelog_broker::object_store::{StoreCommand, StoreHealth};
-use tidelog_broker::peer_protocol::{BadEnvelope, BrokerStatus, Envelope};
 use tidelog_client::{Election, PartitionTiers, Reassignment, call};
 use tidelog_protocol::id::{FileId, NodeId, Offset};
 use tidelog_protocol::kafka::ErrorCode;
@@ -410,23 +408,6 @@ fn topic_whose_enabling_the_controller_forgot_stays_readable_and_is_purged() {
     let request = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, topics: Vec::new() };
     fixture.cluster.request(NodeId(2), 5, request);
     fixture.until("the objects are purged", |it| it.objects_of_t() == 0);
-}
-
-#[test]
-fn envelope_of_version_15_is_written_and_read() {
-    let mut status = BrokerStatus::default();
-    status.store.health = StoreHealth::MarkerMissing;
-    status.store.last_error = Some((Duration::from_secs(2), "why".into()));
-    let level = FeatureLevel::TIERED_STORAGE;
-    let status = Some(Box::new(status));
-    let envelope = Envelope { from: NodeId(1), to: NodeId(2), level, newest: level, status, ..Envelope::default() };
-    let golden = include_str!("../../golden/envelopes_v15.hex").lines().skip(1).collect::<String>();
-    assert_eq!(format!("{:x}", Bytes::from(envelope.encode().concat()).slice(4..)), golden);
-    assert_eq!(Envelope::decode(unhex(&golden).into(), level).as_ref(), Ok(&envelope));
-    let older = FeatureLevel::MEMBER_GOSSIP;
-    assert_eq!(Envelope::decode(unhex(&golden).into(), older), Err(BadEnvelope::Version(15)));
-    let frame = Bytes::from(Envelope { level: older, ..envelope }.encode().concat()).slice(4..);
-    assert_eq!(Envelope::decode(frame, older).unwrap().status, Some(Box::default()));
 }
 
 /// The golden file has a line for each file and object of a broker that crashed, with a name and hexadecimal bytes. Its

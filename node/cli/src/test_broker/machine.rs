@@ -255,10 +255,6 @@ impl Machine for TestMachine {
         self.broker.waiting_for()
     }
 
-    fn emits_peers(&self) -> bool {
-        self.broker.emits_peers()
-    }
-
     fn scan_metrics(&self, scan: &mut MetricsScan) {
         self.broker.scan_metrics(scan);
     }

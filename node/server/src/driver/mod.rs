@@ -66,10 +66,6 @@ pub trait Machine: Send + 'static {
         let status = self.status();
         (!status.ready).then_some(status.waiting_for)
     }
-    /// See [`Broker::emits_peers`].
-    fn emits_peers(&self) -> bool {
-        false
-    }
     /// See [`Broker::scan_metrics`]. By default, only the consumer groups of [`Self::status`] are reported.
     fn scan_metrics(&self, scan: &mut MetricsScan) {
         *scan = self.status().consumer_groups.into();
@@ -99,10 +95,6 @@ impl Machine for Broker {
 
     fn waiting_for(&self) -> Option<String> {
         Broker::waiting_for(self)
-    }
-
-    fn emits_peers(&self) -> bool {
-        Broker::emits_peers(self)
     }
 
     fn scan_metrics(&self, scan: &mut MetricsScan) {

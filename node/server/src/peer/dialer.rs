@@ -67,28 +67,10 @@ impl Dialer {
         None
     }
 
-    /// Opens a connection for envelopes. If the peer needs the other version of the handshake, tries that too.
+    /// Opens a connection for envelopes.
     pub(super) async fn connect(&self, target: &Target, lane: Lane) -> Attempt {
-        let purpose = |introduction| Purpose::Envelopes(Caller { identity: self.registry.own, introduction, lane });
-        let Some((introduction, is_preferred)) = self.registry.introduction() else {
-            return self.connect_for(target, &purpose(None)).await;
-        };
-        if lane == Lane::Data {
-            return self.connect_for(target, &purpose(Some(introduction))).await;
-        }
-        let is_listed = self.registry.contacts.listed.contains_key(&self.to);
-        let (first, second, retried) = if is_preferred || !is_listed {
-            (Some(introduction), None, code::VERSION)
-        } else {
-            (None, Some(introduction), code::UNKNOWN_NODE)
-        };
-        match self.connect_for(target, &purpose(first)).await {
-            Err(error) if error.code == Some(retried) => match self.connect_for(target, &purpose(second)).await {
-                Err(again) if matches!(again.code, Some(code::VERSION | code::UNKNOWN_NODE)) => Err(error),
-                result => result,
-            },
-            result => result,
-        }
+        let caller = Caller { identity: self.registry.own, introduction: self.registry.introduction(), lane };
+        self.connect_for(target, &Purpose::Envelopes(caller)).await
     }
 
     async fn greet(
@@ -112,13 +94,10 @@ impl Dialer {
         let Some(tls) = &self.tls else { return self.connect_plaintext(address, purpose).await };
         let mut stream = open(address).await?;
         in_time(hello::read_opening(&mut stream, self.to)).await??;
-        // A timeout does not show that the peer lacks TLS, so it causes no fallback. Nor does a rejected version.
+        // A timeout does not show that the peer lacks TLS, so it causes no fallback.
         match in_time(self.start_tls(stream, &target.address.host, tls, purpose)).await? {
-            Err(error) if !tls.is_required && error.code != Some(code::VERSION) => {
-                let stream = self
-                    .connect_plaintext(address, purpose)
-                    .await
-                    .map_err(|again| if again.code == Some(code::VERSION) { again } else { error.clone() })?;
+            Err(error) if !tls.is_required => {
+                let stream = self.connect_plaintext(address, purpose).await.map_err(|_| error.clone())?;
                 let reason = error.reason;
                 warn!(to = %self.to, reason, "connected to broker without TLS, because tidelog.peer.tls is optional");
                 Ok(stream)

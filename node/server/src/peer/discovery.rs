@@ -29,7 +29,7 @@ pub(super) struct Discovery {
 impl Discovery {
     /// Repeats the lookup until this node has a metadata image, because a name may stand for several nodes.
     pub(super) async fn run(self) {
-        while self.registry.introduction().is_none() {
+        while !self.registry.has_table() {
             sleep(PEER_RETRY_MIN).await;
         }
         let address = self.address.to_string();

@@ -3,16 +3,15 @@
 //! | Side | Sends |
 //! |---|---|
 //! | accepting | magic (8 bytes), version (2), its node id (4), a random challenge (8) |
-//! | connecting | magic (8), version (2), its node id (4), the target node id (4), the challenge (8), its directory id (16) |
+//! | connecting | magic (8), version (2), its node id (4), the target node id (4), the challenge (8), its directory id (16), its introduction |
 //! | accepting | a result code (1): 0 accepts the connection, any other value is the reason for rejecting it |
 //!
-//! The accepting broker always sends version 1, because earlier releases refuse any other. With version 2, the
-//! connecting broker appends its cluster id (16, zero before it has one), whether its address is its entry in its voter
-//! list (1), its peer port (2), and its host with its length (1). Only then may its node id be unknown. Version 3
-//! has the same fields, and opens the data lane of the link whose control lane is already connected.
+//! The accepting broker sends version 1. The connecting broker sends version 2 to open the control lane of a link, and
+//! then version 3 to open its data lane. The introduction has its cluster id (16, zero before it has one), whether its
+//! address is its entry in its voter list (1), its peer port (2), and its host with its length (1).
 //!
 //! A connecting broker that is rejected as a stranger by a member of its own cluster then sends its cluster id (16).
-//! The accepting broker has lost its data directory in that case. Earlier releases discard these bytes.
+//! The accepting broker has lost its data directory in that case.
 //!
 //! The challenge prevents a captured connection from being replayed. The directory id distinguishes a restarted broker
 //! from another process with the same node id.
@@ -33,12 +32,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::advertise::Advertise;
 use crate::peer_settings::peer_address;
 
-/// The version of the inter-broker connection protocol that every release supports.
-pub const VERSION: u16 = 1;
-/// The version in which the connecting broker sends an [`Introduction`].
-const INTRODUCTION_VERSION: u16 = 2;
+/// The version that the accepting broker sends. Only a connecting broker with an older protocol sends it too.
+pub const OPENING_VERSION: u16 = 1;
+/// The version of a connection for the control lane.
+pub const CONTROL_LANE_VERSION: u16 = 2;
 /// The version of a connection for the data lane.
-const DATA_LANE_VERSION: u16 = 3;
+pub const DATA_LANE_VERSION: u16 = 3;
 /// The first bytes that each side sends.
 pub const MAGIC: [u8; 8] = *b"tidepeer";
 /// Stands in place of the version in a request for a broker's key.
@@ -46,9 +45,8 @@ const KEY_REQUEST: u16 = 0x8001;
 
 /// The result codes that reject a connection.
 pub(super) mod code {
-    pub(crate) const VERSION: u8 = 1;
+    pub(super) const VERSION: u8 = 1;
     pub(super) const WRONG_RECEIVER: u8 = 2;
-    pub(crate) const UNKNOWN_NODE: u8 = 3;
     pub(super) const MALFORMED: u8 = 4;
     pub(crate) const DUPLICATE_NODE_ID: u8 = 5;
     pub(super) const PLAINTEXT: u8 = 6;
@@ -73,8 +71,8 @@ pub(super) enum Rejection {
     Version(u16),
     /// The peer meant to connect to this other node id.
     WrongReceiver(NodeId),
-    /// The peer uses version 1, and is neither a member nor in `--cluster`.
-    UnknownNode(NodeId),
+    /// The peer uses a handshake that this version no longer supports.
+    Older(NodeId),
     /// The peer echoed the wrong challenge.
     Replayed,
     /// A process with the same node id and a different data directory is already connected.
@@ -109,19 +107,12 @@ impl fmt::Display for Rejection {
                  it join, {JOIN_HINT}"
             ),
             Self::Version(version) => {
-                write!(
-                    f,
-                    "the peer uses inter-broker protocol version {version}, but this broker uses version {VERSION}"
-                )
+                write!(f, "the peer uses inter-broker protocol version {version}, which this broker does not know")
             }
             Self::WrongReceiver(node) => {
                 write!(f, "the peer expected broker {node} at this address; use the same --cluster on all brokers")
             }
-            Self::UnknownNode(node) => write!(
-                f,
-                "the peer claims to be broker {node}, which is not one of the other brokers in --cluster; to join, it \
-                 needs a release after 0.2.0"
-            ),
+            Self::Older(node) => write!(f, "the peer is node {node}, which uses an older protocol"),
             Self::ForeignCluster(node) => write!(f, "the peer is node {node} of another cluster"),
             Self::Removed(node) => write!(f, "the peer is node {node}, which was removed from the cluster"),
             Self::TooManyNodes => write!(f, "too many nodes are connected"),
@@ -174,13 +165,10 @@ impl fmt::Display for HandshakeError {
                 write!(f, "found broker {node} at this address; check DNS, and use the same --cluster on all brokers")
             }
             Self::RejectedByPeer(code::VERSION) => {
-                write!(f, "the peer runs a release that cannot add nodes; upgrade all brokers of the cluster first")
+                write!(f, "the peer runs a release that is too old; stop all nodes, and start them with this version")
             }
             Self::RejectedByPeer(code::WRONG_RECEIVER) => {
                 write!(f, "the peer is not the broker listed for this address; use the same --cluster on all brokers")
-            }
-            Self::RejectedByPeer(code::UNKNOWN_NODE) => {
-                write!(f, "the peer does not know this broker; use the same --cluster on all brokers")
             }
             Self::RejectedByPeer(code::DUPLICATE_NODE_ID) => write!(
                 f,
@@ -206,9 +194,8 @@ impl fmt::Display for HandshakeError {
 
 fn rejection_code(rejection: Rejection) -> u8 {
     match rejection {
-        Rejection::Version(_) => code::VERSION,
+        Rejection::Version(_) | Rejection::Older(_) => code::VERSION,
         Rejection::WrongReceiver(_) => code::WRONG_RECEIVER,
-        Rejection::UnknownNode(_) => code::UNKNOWN_NODE,
         Rejection::Magic | Rejection::Replayed => code::MALFORMED,
         Rejection::DuplicateNodeId(_) => code::DUPLICATE_NODE_ID,
         Rejection::Plaintext => code::PLAINTEXT,
@@ -233,7 +220,7 @@ async fn read_header(stream: &mut (impl AsyncRead + Unpin), newest: u16) -> Resu
         return Err(HandshakeError::Rejected(Rejection::Magic));
     }
     let version = stream.read_u16().await?;
-    if !(VERSION..=newest).contains(&version) {
+    if !(OPENING_VERSION..=newest).contains(&version) {
         return Err(HandshakeError::Rejected(Rejection::Version(version)));
     }
     Ok((version, NodeId(stream.read_u32().await?)))
@@ -280,8 +267,7 @@ async fn read_introduction(stream: &mut (impl AsyncRead + Unpin)) -> Result<Intr
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Caller {
     pub(super) identity: PeerIdentity,
-    /// `None` in version 1.
-    pub(super) introduction: Option<Introduction>,
+    pub(super) introduction: Introduction,
     pub(super) lane: Lane,
 }
 
@@ -296,19 +282,19 @@ pub(super) async fn send_opening(
     own: NodeId,
     challenge: u64,
 ) -> io::Result<()> {
-    send(stream, &[&encode_header(VERSION, own)[..], &challenge.to_be_bytes()].concat()).await
+    send(stream, &[&encode_header(OPENING_VERSION, own)[..], &challenge.to_be_bytes()].concat()).await
 }
 
 /// Reads the first message of an accepting broker, and returns its node id.
 pub(super) async fn identify(stream: &mut (impl AsyncRead + Unpin)) -> Result<NodeId, HandshakeError> {
-    let (_, node) = read_header(stream, VERSION).await?;
+    let (_, node) = read_header(stream, OPENING_VERSION).await?;
     stream.read_u64().await?;
     Ok(node)
 }
 
 /// Reads the first message of the accepting broker `to`, and returns its challenge.
 pub(super) async fn read_opening(stream: &mut (impl AsyncRead + Unpin), to: NodeId) -> Result<u64, HandshakeError> {
-    let (_, remote) = read_header(stream, VERSION).await?;
+    let (_, remote) = read_header(stream, OPENING_VERSION).await?;
     if remote != to {
         return Err(HandshakeError::WrongNode(remote));
     }
@@ -322,18 +308,15 @@ pub(super) async fn connect(
     to: NodeId,
 ) -> Result<(), HandshakeError> {
     let challenge = read_opening(stream, to).await?;
-    let version = match (own.lane, &own.introduction) {
-        (_, None) => VERSION,
-        (Lane::Control, Some(_)) => INTRODUCTION_VERSION,
-        (Lane::Data, Some(_)) => DATA_LANE_VERSION,
+    let version = match own.lane {
+        Lane::Control => CONTROL_LANE_VERSION,
+        Lane::Data => DATA_LANE_VERSION,
     };
     let mut bytes = encode_header(version, own.identity.node);
     bytes.extend(to.0.to_be_bytes());
     bytes.extend(challenge.to_be_bytes());
     bytes.extend(own.identity.directory.0);
-    if let Some(introduction) = &own.introduction {
-        encode_introduction(introduction, &mut bytes);
-    }
+    encode_introduction(&own.introduction, &mut bytes);
     send(stream, &bytes).await?;
     match stream.read_u8().await? {
         0 => Ok(()),
@@ -364,13 +347,15 @@ async fn read_caller(
     stream: &mut (impl AsyncRead + Unpin),
     own: NodeId,
     challenge: u64,
-    newest: u16,
 ) -> Result<Caller, HandshakeError> {
-    let (version, node) = read_header(stream, newest).await?;
+    let (version, node) = read_header(stream, DATA_LANE_VERSION).await?;
+    if version == OPENING_VERSION {
+        return Err(HandshakeError::Rejected(Rejection::Older(node)));
+    }
     let to = NodeId(stream.read_u32().await?);
     let echoed_challenge = stream.read_u64().await?;
     let identity = PeerIdentity { node, directory: DirectoryId(read_array(stream).await?) };
-    let introduction = if version >= INTRODUCTION_VERSION { Some(read_introduction(stream).await?) } else { None };
+    let introduction = read_introduction(stream).await?;
     if to != own {
         return Err(HandshakeError::Rejected(Rejection::WrongReceiver(to)));
     }
@@ -385,11 +370,9 @@ pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     own: NodeId,
     challenge: u64,
-    accepts_introductions: bool,
     authorize: impl Fn(&Caller) -> Result<(), Rejection>,
 ) -> Result<Caller, HandshakeError> {
-    let newest = if accepts_introductions { DATA_LANE_VERSION } else { VERSION };
-    let result = match read_caller(stream, own, challenge, newest).await {
+    let result = match read_caller(stream, own, challenge).await {
         Ok(caller) => authorize(&caller).map(|()| caller),
         Err(HandshakeError::Rejected(Rejection::Version(KEY_REQUEST))) => return Err(HandshakeError::KeyRequested),
         Err(HandshakeError::Rejected(rejection)) => Err(rejection),

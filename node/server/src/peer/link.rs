@@ -131,9 +131,9 @@ impl Link {
                 return Ok(());
             }
             let stream = self.dialer.connect(&target, Lane::Data).await?;
-            send_queued(stream, &self.dialer, &self.queue, Lane::Data).await
+            send_queued(stream, &self.queue, Lane::Data).await
         };
-        tokio::try_join!(biased; send_queued(control, &self.dialer, &self.queue, Lane::Control), data)?;
+        tokio::try_join!(biased; send_queued(control, &self.queue, Lane::Control), data)?;
         Ok(Progress::Done)
     }
 

@@ -84,8 +84,6 @@ pub(super) struct Shared {
     faults: Faults,
     /// How often a connection has replaced one from another IP address.
     address_changes: u64,
-    /// Whether a peer of a supported version has sent an envelope since this broker started.
-    has_supported_peer: bool,
 }
 
 /// Fault counters, keyed by the sending broker and [`Fault::kind`].
@@ -112,8 +110,6 @@ enum Fault {
     Frame(TooLong),
     Envelope(BadEnvelope),
     Misaddressed,
-    /// The peer predates feature levels. It skips controller commands that it cannot decode, and so can lose topics.
-    Outdated,
     Tls(tls::HandshakeError),
     TlsOff,
     Principal(String),
@@ -124,10 +120,6 @@ impl fmt::Display for Fault {
         match self {
             Self::Rejected(rejection) => rejection.fmt(f),
             Self::HandshakeTimeout => f.write_str("the handshake timed out"),
-            Self::Outdated => f.write_str(
-                "the peer runs a tidelog release without feature levels, which cannot share a cluster with this \
-                 version: stop all brokers, then start all of them with this version",
-            ),
             Self::Frame(TooLong(length)) => write!(f, "a frame of {length} bytes exceeds the maximum envelope size"),
             Self::Tls(failed) => failed.fmt(f),
             Self::TlsOff => f.write_str("the peer tried TLS, but tidelog.peer.tls is off on this broker"),
@@ -145,14 +137,13 @@ impl Fault {
             Self::Rejected(Rejection::Magic) => (0, 0),
             Self::Rejected(Rejection::Version(version)) => (1, (*version).into()),
             Self::Rejected(Rejection::WrongReceiver(node)) => (2, node.0),
-            Self::Rejected(Rejection::UnknownNode(node)) => (3, node.0),
+            Self::Rejected(Rejection::Older(node)) => (3, node.0),
             Self::Rejected(Rejection::Replayed) => (4, 0),
             Self::Rejected(Rejection::DuplicateNodeId(node)) => (9, node.0),
             Self::HandshakeTimeout => (5, 0),
             Self::Frame(_) => (6, 0),
             Self::Envelope(_) => (7, 0),
             Self::Misaddressed => (8, 0),
-            Self::Outdated => (10, 0),
             Self::Rejected(Rejection::Plaintext) => (11, 0),
             Self::Rejected(Rejection::UnknownPrincipal) | Self::Principal(_) => (12, 0),
             Self::Tls(_) => (13, 0),
@@ -212,14 +203,16 @@ impl PeerListener {
             let (mut stream, refusal) = self.negotiate(stream, challenge).await?;
             let (rejection, fault) = refusal.unzip();
             let authorize = |caller: &Caller| rejection.map_or_else(|| self.authorize(caller), Err);
-            let result =
-                hello::accept(&mut stream, self.registry.own.node, challenge, self.registry.has_tables, authorize)
-                    .await;
+            let result = hello::accept(&mut stream, self.registry.own.node, challenge, authorize).await;
             Ok::<_, tls::HandshakeError>((stream, result, fault))
         };
         match timeout(PEER_HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok((stream, Ok(caller), _))) => return Some((stream, caller)),
             Ok(Ok((mut stream, Err(HandshakeError::Rejected(rejection)), fault))) => {
+                // A peer that this port refuses for its transport has not proved which node it is.
+                if let (Rejection::Older(node), None) = (rejection, &fault) {
+                    self.inbox.input(Input::OlderPeer { node });
+                }
                 if rejection != Rejection::Itself {
                     self.fault(peer, None, &fault.unwrap_or(Fault::Rejected(rejection)));
                 }
@@ -333,7 +326,7 @@ impl PeerListener {
     /// Reads envelopes until the connection closes. Returns the reason for a normal close, or the fault.
     async fn read(&self, stream: &mut Inbound, from: NodeId, lane: Lane) -> Result<String, Fault> {
         let mut frames = Frames::new(self.pool.clone());
-        let mut is_first = true;
+        let mut has_read_frame = false;
         let mut damaged_batches = 0;
         loop {
             while let Some(frame) = frames.next().map_err(Fault::Frame)? {
@@ -342,26 +335,34 @@ impl PeerListener {
                     let _ = hello::send(stream, &[0]).await;
                     continue;
                 }
+                let is_first = !std::mem::replace(&mut has_read_frame, true);
                 let frame_bytes = frame.len();
                 let permit = reserve_memory(&self.budget, frame_bytes).await;
-                let envelope = Envelope::decode(frame, FeatureLevel::NEWEST).map_err(Fault::Envelope)?;
-                if envelope.from != from || envelope.to != self.registry.own.node {
-                    return Err(Fault::Misaddressed);
-                }
-                if std::mem::take(&mut is_first) {
-                    self.check_version(&envelope)?;
-                }
-                if envelope.had_damaged_batch {
-                    damaged_batches += 1;
-                    report_damaged_batch(from, damaged_batches);
-                }
-                let message = Message::Input(PreparedInput::new(Input::Peer { from, envelope }), Some(permit));
+                let input = match Envelope::decode(frame, FeatureLevel::NEWEST) {
+                    Ok(envelope) if envelope.from != from || envelope.to != self.registry.own.node => {
+                        return Err(Fault::Misaddressed);
+                    }
+                    Ok(envelope) => {
+                        if envelope.had_damaged_batch {
+                            damaged_batches += 1;
+                            report_damaged_batch(from, damaged_batches);
+                        }
+                        Input::Peer { from, envelope }
+                    }
+                    // Release 0.5.0 starts each control lane with an empty envelope in an old format, at every level.
+                    Err(BadEnvelope::Older) if is_first => continue,
+                    // The connection stays open, because the peer changes its format once the level is raised.
+                    Err(BadEnvelope::Older) => Input::OlderPeer { node: from },
+                    Err(bad) => return Err(Fault::Envelope(bad)),
+                };
+                let message = Message::Input(PreparedInput::new(input), Some(permit));
                 if !self.inbox.send_frame(message, frame_bytes) {
                     return Ok("the node is shutting down".to_owned());
                 }
             }
-            if let Some(start) = frames.start() {
-                Envelope::check_start(start, FeatureLevel::NEWEST).map_err(Fault::Envelope)?;
+            match frames.start().map(|start| Envelope::check_start(start, FeatureLevel::NEWEST)) {
+                None | Some(Ok(()) | Err(BadEnvelope::Older)) => {}
+                Some(Err(bad)) => return Err(Fault::Envelope(bad)),
             }
             match frames.read(stream).await {
                 Ok(0) => return Ok("the peer closed the connection".to_owned()),
@@ -369,24 +370,6 @@ impl PeerListener {
                 Err(error) => return Ok(error.to_string()),
             }
         }
-    }
-
-    /// Refuses a peer that predates feature levels.
-    ///
-    /// If no supported peer has been seen yet, this broker is probably the first of a rolling upgrade that cannot work,
-    /// so it exits. Otherwise it keeps running: one outdated broker must not take down an upgraded cluster.
-    fn check_version(&self, envelope: &Envelope) -> Result<(), Fault> {
-        let mut shared = self.shared();
-        if envelope.newest > FeatureLevel::FIRST {
-            shared.has_supported_peer = true;
-            return Ok(());
-        }
-        if !shared.has_supported_peer {
-            // `Ended` is public and exhaustive, so this reuses the variant that carries a complete message.
-            let message = format!("cannot join broker {}: {}", envelope.from, Fault::Outdated);
-            let _ = self.inbox.send(Message::PortLost(message));
-        }
-        Err(Fault::Outdated)
     }
 
     fn fault(&self, peer: &str, from: Option<NodeId>, fault: &Fault) {
@@ -432,7 +415,7 @@ mod tests {
     #[test]
     fn number_of_fault_counters_is_bounded() {
         let mut faults = Faults::default();
-        let unknown_node = |node| Fault::Rejected(Rejection::UnknownNode(NodeId(node)));
+        let unknown_node = |node| Fault::Rejected(Rejection::Older(NodeId(node)));
         for node in 0..FAULTS_MAX as u32 {
             assert_eq!(faults.count(None, &unknown_node(node)), 1);
         }

@@ -56,10 +56,9 @@ pub(crate) struct Links {
     pub(crate) keys: Option<Arc<NodeKeys>>,
 }
 
-/// Returns the driver's side and the network side of the links to the other brokers. `has_tables` is whether the driver
-/// will call [`Peers::set_table`].
-pub(crate) fn queues(node: NodeId, directory: DirectoryId, contacts: Contacts, has_tables: bool) -> (Peers, Links) {
-    let (registry, new_links) = Registry::new(PeerIdentity { node, directory }, contacts, has_tables);
+/// Returns the driver's side and the network side of the links to the other brokers.
+pub(crate) fn queues(node: NodeId, directory: DirectoryId, contacts: Contacts) -> (Peers, Links) {
+    let (registry, new_links) = Registry::new(PeerIdentity { node, directory }, contacts);
     let registry = Arc::new(registry);
     (Peers(Arc::clone(&registry)), Links { registry, new_links, keys: None })
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidelog_broker::peer_links::{Lane, Outbox};
 use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::NodeId;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_service::{info, warn};
 use tokio::sync::Notify;
 
@@ -26,8 +27,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(to: NodeId, can_split: bool, total_bytes: Arc<AtomicUsize>) -> Self {
-        let outbox = Mutex::new(Outbox::new(can_split, PEER_QUEUE_ENVELOPES_MAX));
+    pub(super) fn new(to: NodeId, total_bytes: Arc<AtomicUsize>) -> Self {
+        let outbox = Mutex::new(Outbox::new(PEER_QUEUE_ENVELOPES_MAX, Mutants::NONE));
         Self { to, outbox, changed: Default::default(), is_full: false.into(), is_closed: false.into(), total_bytes }
     }
 
@@ -96,12 +97,12 @@ mod tests {
     fn stalled_queues_share_a_limit_and_leave_room_for_the_others() {
         let total = Arc::new(AtomicUsize::new(0));
         let piece = Envelope { commands: vec![Bytes::from(vec![0; 1024 * 1024])], ..Envelope::default() };
-        let stalled: Vec<_> = (0..49).map(|node| Queue::new(NodeId(node), true, Arc::clone(&total))).collect();
+        let stalled: Vec<_> = (0..49).map(|node| Queue::new(NodeId(node), Arc::clone(&total))).collect();
         for queue in &stalled {
             (0..64).for_each(|_| queue.send(piece.clone()));
         }
         assert!(total.load(Ordering::Acquire) <= PEER_QUEUES_BYTES_MAX + 49 * PEER_QUEUE_BYTES_OWN);
-        let queue = Queue::new(NodeId(50), true, Arc::clone(&total));
+        let queue = Queue::new(NodeId(50), Arc::clone(&total));
         (0..4).for_each(|_| queue.send(piece.clone()));
         assert_eq!(queue.with(|outbox| outbox.dropped()), 1);
         drop((stalled, queue));

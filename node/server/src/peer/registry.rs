@@ -48,8 +48,6 @@ impl Drop for LinkHandle {
 pub(super) struct Registry {
     pub(super) own: PeerIdentity,
     pub(super) contacts: Contacts,
-    /// Whether the state machine sends tables. Otherwise the voter list is all there is, as in handshake version 1.
-    pub(super) has_tables: bool,
     queued_bytes: Arc<AtomicUsize>,
     state: Mutex<State>,
 }
@@ -64,18 +62,13 @@ struct State {
 }
 
 impl Registry {
-    /// Returns a registry, and the links that it wants. If it `has_tables`, it opens none before the first table.
-    pub(super) fn new(
-        own: PeerIdentity,
-        contacts: Contacts,
-        has_tables: bool,
-    ) -> (Self, mpsc::UnboundedReceiver<NewLink>) {
+    /// Returns a registry, and the links that it wants. It opens none before the first table.
+    pub(super) fn new(own: PeerIdentity, contacts: Contacts) -> (Self, mpsc::UnboundedReceiver<NewLink>) {
         let (sender, new_links) = mpsc::unbounded_channel();
         let listed = contacts.listed.iter().map(|(node, address)| (*node, peer_address(address)));
         let book = AddressBook::new(listed.collect(), contacts.is_listed);
         let state = Mutex::new(State { book, new_links: Some(sender), ..State::default() });
-        let registry = Self { own, contacts, has_tables, queued_bytes: Arc::default(), state };
-        registry.update_links(&mut registry.state());
+        let registry = Self { own, contacts, queued_bytes: Arc::default(), state };
         (registry, new_links)
     }
 
@@ -91,6 +84,10 @@ impl Registry {
         let mut state = self.state();
         state.book.table = Some(table);
         self.update_links(&mut state);
+    }
+
+    pub(super) fn has_table(&self) -> bool {
+        self.state().book.table.is_some()
     }
 
     /// Closes all links, and opens no more.
@@ -135,41 +132,41 @@ impl Registry {
         }
         let is_listed = self.contacts.listed.contains_key(&node);
         let member = state.book.member(node);
-        match &caller.introduction {
-            None if member.is_some() || (is_listed && !(self.contacts.refuses_joins && state.book.has_left(node))) => {}
-            None => return Err(Rejection::UnknownNode(node)),
-            // The broker decides whether a listed node or this one has the wrong data directory.
-            Some(introduction) if state.book.is_foreign(introduction) && !is_listed => {
-                return Err(Rejection::ForeignCluster(node));
-            }
-            Some(_) if caller.identity == self.own => return Err(Rejection::Itself),
-            Some(_) if node == self.own.node => return Err(Rejection::DuplicateNodeId(node)),
-            Some(_) if member.is_some() || (is_listed && !state.book.has_left(node)) => {}
-            Some(_) if self.contacts.refuses_joins => return Err(Rejection::JoinRefused(node)),
-            Some(_) if is_listed || state.links.contains_key(&node) => {}
-            Some(_) if state.links.len() < LINKS_MAX => {}
-            Some(_) => return Err(Rejection::TooManyNodes),
+        // The broker decides whether a listed node or this one has the wrong data directory.
+        if state.book.is_foreign(&caller.introduction) && !is_listed {
+            return Err(Rejection::ForeignCluster(node));
+        }
+        if caller.identity == self.own {
+            return Err(Rejection::Itself);
+        }
+        if node == self.own.node {
+            return Err(Rejection::DuplicateNodeId(node));
+        }
+        let is_known = member.is_some() || (is_listed && !state.book.has_left(node));
+        if !is_known && self.contacts.refuses_joins {
+            return Err(Rejection::JoinRefused(node));
+        }
+        let has_link = is_known || is_listed || state.links.contains_key(&node);
+        if !has_link && state.links.len() >= LINKS_MAX {
+            return Err(Rejection::TooManyNodes);
         }
         Ok(member.is_some_and(|member| member.directory == directory))
     }
 
-    /// Returns what this node sends in handshake version 2, if it can use that version. The flag is whether to try that
-    /// version first. Otherwise the other node may run a release without it, and needs nothing that it adds.
-    pub(super) fn introduction(&self) -> Option<(Introduction, bool)> {
-        let state = self.state();
-        let table = state.book.table.as_ref()?;
-        let Contacts { address, is_listed, .. } = &self.contacts;
-        let introduction =
-            Introduction { cluster: table.cluster, address: peer_address(address.as_ref()?), is_listed: *is_listed };
-        Some((introduction, table.is_scalable || !is_listed))
+    /// Returns what this node reports about itself on a link.
+    pub(super) fn introduction(&self) -> Introduction {
+        let address = self.contacts.address.as_ref().expect("only a node with a peer port has links");
+        let cluster = self.state().book.table.as_ref().map_or(ClusterId::ZERO, |table| table.cluster);
+        Introduction { cluster, address: peer_address(address), is_listed: self.contacts.is_listed }
     }
 
     /// Returns the members in ascending order, or `None` while this node has no metadata image.
     pub(super) fn members(&self) -> Option<Vec<NodeId>> {
-        let mut members: Vec<NodeId> = match self.has_tables {
-            true => self.state().book.table.as_ref()?.members.as_ref()?.keys().copied().collect(),
-            false => self.contacts.listed.keys().copied().collect(),
-        };
+        // A node without a peer port is alone, and gets no table.
+        if self.contacts.address.is_none() {
+            return Some(vec![self.own.node]);
+        }
+        let mut members: Vec<NodeId> = self.state().book.table.as_ref()?.members.as_ref()?.keys().copied().collect();
         members.push(self.own.node);
         members.sort_unstable();
         Some(members)
@@ -215,7 +212,7 @@ impl Registry {
 
     fn update_links(&self, state: &mut State) {
         let Some(new_links) = state.new_links.clone() else { return };
-        if self.has_tables && state.book.table.is_none() {
+        if state.book.table.is_none() {
             return;
         }
         let wanted = state.book.links();
@@ -227,8 +224,7 @@ impl Registry {
                 }
                 continue;
             }
-            // The handshake of the data lane needs an introduction.
-            let queue = Arc::new(Queue::new(to, self.has_tables, Arc::clone(&self.queued_bytes)));
+            let queue = Arc::new(Queue::new(to, Arc::clone(&self.queued_bytes)));
             let (publisher, addresses) = watch::channel(addresses);
             let peer_connected = Arc::new(Notify::new());
             let handle = LinkHandle {

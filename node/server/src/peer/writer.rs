@@ -4,16 +4,12 @@ use std::io;
 
 use bytes::{Buf, Bytes};
 use tidelog_broker::peer_links::{ConnectError, Frame, Lane, Outbox};
-use tidelog_broker::peer_protocol::Envelope;
-use tidelog_protocol::id::NodeId;
-use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;
 use tidelog_service::warn;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use super::dialer::Dialer;
 use super::queue::Queue;
 use crate::host::TcpStream;
 use crate::limits::{PEER_STALLED_MAX, WRITE_BYTES};
@@ -24,17 +20,9 @@ use crate::tls::Stream;
 const CONFIRM: Bytes = Bytes::from_static(&[0; 4]);
 
 /// Sends frames until the queue is closed and drained, or the connection fails.
-pub(super) async fn send_queued(
-    stream: Stream<TcpStream>,
-    dialer: &Dialer,
-    queue: &Queue,
-    lane: Lane,
-) -> Result<(), ConnectError> {
+pub(super) async fn send_queued(stream: Stream<TcpStream>, queue: &Queue, lane: Lane) -> Result<(), ConnectError> {
     let (mut read, mut write) = tokio::io::split(stream);
     let mut pending = Pending::default();
-    if lane == Lane::Control {
-        pending.extend(version_probe(dialer.registry.own.node, dialer.to).encode());
-    }
     let send = async {
         while let Some(first) = queue.wait(lane, |outbox| outbox.next(lane)).await {
             let mut next = Some(first);
@@ -81,15 +69,6 @@ fn encode(frame: &Frame) -> Vec<Bytes> {
         return Vec::new();
     }
     pieces
-}
-
-/// The first envelope on every connection: empty, and in the format of feature level 1.
-///
-/// A broker that predates feature levels cannot decode it and closes the connection, so it never receives log entries
-/// that it would misread. Every later version ignores it. The handshake cannot make this distinction, because it is
-/// the same in both.
-fn version_probe(from: NodeId, to: NodeId) -> Envelope {
-    Envelope { from, to, level: FeatureLevel(1), ..Envelope::default() }
 }
 
 async fn write_all(write: &mut (impl AsyncWriteExt + Unpin), pending: &mut Pending) -> io::Result<()> {

@@ -83,6 +83,10 @@ fn put_input(out: &mut Vec<u8>, input: &Input, frame: Option<&Bytes>) {
             out.put_u8(12);
             out.put_u32_le(node.0);
         }
+        Input::OlderPeer { node } => {
+            out.put_u8(15);
+            out.put_u32_le(node.0);
+        }
         Input::Called { node, cluster } => {
             out.put_u8(14);
             out.put_u32_le(node.0);
@@ -194,6 +198,7 @@ pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malf
         12 => Input::Discovered { node: NodeId(r.u32()?) },
         13 => Input::StoreDone { op: OpId(r.u64()?), result: take_store_result(r)? },
         14 => Input::Called { node: NodeId(r.u32()?), cluster: ClusterId(r.array()?) },
+        15 => Input::OlderPeer { node: NodeId(r.u32()?) },
         _ => return Err(Malformed),
     };
     r.end()?;
@@ -270,6 +275,7 @@ mod tests {
             Input::DiskSpace(DiskSpace::new(9, 2)),
             Input::Lost { node: NodeId(3) },
             Input::Discovered { node: NodeId(4) },
+            Input::OlderPeer { node: NodeId(7) },
             Input::Called { node: NodeId(5), cluster: ClusterId([6; 16]) },
         ] {
             let now = Now { mono: Instant(8), wall: Timestamp(-9) };

@@ -209,7 +209,7 @@ pub fn start_with(options: &Options, parts: Parts<'_>) -> Result<Server, StartEr
     let config = broker_config(options, settings, &directory, &listeners, peer_address);
     let recorder = options.recorder(&config, &directory.boot())?;
     let machine = machine(config, directory.boot());
-    let (peers, mut links) = peer::queues(options.node, directory.directory(), contacts, machine.emits_peers());
+    let (peers, mut links) = peer::queues(options.node, directory.directory(), contacts);
     links.keys = access.keys;
     let (port_signal, open_port) = oneshot::channel();
     let worker = Arc::clone(&counters.worker);

@@ -73,11 +73,13 @@ pub async fn run<M: Machine>(
     let (inbox, messages) = Inbox::new(options.record.is_some());
     let disk = Disk::start(dir, inbox.clone());
     let counters = Counters { disk: Arc::clone(disk.counts()), ..Counters::default() };
-    let config = options.config(dir.directory(), &advertised, Settings::node());
+    let contacts = PeerSettings::default().contacts(options, peer_address);
+    let mut settings = Settings::node();
+    PeerSettings::default().configure(options, &contacts, &mut settings.membership);
+    let config = options.config(dir.directory(), &advertised, settings);
     let recorder = options.recorder(&config, &boot)?;
     let machine = machine(config, boot);
-    let contacts = PeerSettings::default().contacts(options, peer_address);
-    let (peers, links) = peer::queues(options.node, dir.directory(), contacts, machine.emits_peers());
+    let (peers, links) = peer::queues(options.node, dir.directory(), contacts);
     let (port_signal, open_port) = oneshot::channel();
     let compute = Compute::start(&inbox);
     let mut driver = Driver::new(options.node, Box::new(machine), peers, disk, compute, &counters, port_signal);

@@ -55,7 +55,7 @@ pub(crate) const SLOW_DELETION: u64 = 34;
 pub(crate) const FULL_STARTS: u64 = 23;
 /// The times and durations of those starts: `[FULL_START_PLAN]`.
 pub(crate) const FULL_START_PLAN: u64 = 24;
-/// Whether a run has a rolling upgrade: `[UPGRADE]`. Its schedule: `[UPGRADE, 1]`. Its versions: `[UPGRADE, 2]`.
+/// Whether a run has an upgrade: `[UPGRADE]`. Its schedule: `[UPGRADE, 1]`. Its versions: `[UPGRADE, 2]`.
 pub(crate) const UPGRADE: u64 = 35;
 /// Power losses while a formation file is written: `[FORMATION_CRASH]`.
 pub(crate) const FORMATION_CRASH: u64 = 16;

@@ -67,6 +67,7 @@ pub(crate) fn input(digest: &mut Digest, input: &Input) {
         Input::Identified { conn, .. } => hash(&[12, conn.0]),
         Input::Discovered { node } => hash(&[13, u64::from(node.0)]),
         Input::Called { node, .. } => hash(&[45, u64::from(node.0)]),
+        Input::OlderPeer { node } => hash(&[46, u64::from(node.0)]),
         Input::Stop => hash(&[8]),
         Input::Lost { node } => hash(&[9, u64::from(node.0)]),
         Input::Flushed { conn } => hash(&[10, conn.0]),

@@ -11,7 +11,7 @@ use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_broker::event::Event;
 use tidelog_broker::formation::{BootstrapRecord, Message};
 use tidelog_broker::peer_protocol::{
-    Envelope, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage, SnapshotBody, SnapshotMessage,
+    Envelope, EnvelopeFormat, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage, SnapshotBody, SnapshotMessage,
 };
 use tidelog_protocol::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_protocol::level::FeatureLevel;
@@ -103,7 +103,8 @@ pub(crate) fn check(
     rng: &mut Rng,
 ) -> Result<(), TestFailure> {
     let (cluster, from, to) = (other.cluster, other.node, broker.status().node);
-    let blank = Envelope { cluster, from, to, level, newest: FeatureLevel::NEWEST, ..Envelope::default() };
+    let format = EnvelopeFormat::at(level);
+    let blank = Envelope { cluster, from, to, format, newest: FeatureLevel::NEWEST, ..Envelope::default() };
     let mut receiver = Receiver { broker, now, blank };
     receiver.catch_up(None);
     let mut shared = Vec::new();

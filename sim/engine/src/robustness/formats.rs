@@ -16,7 +16,7 @@ use tidelog_broker::log::{self, Done, Log, Manifest};
 use tidelog_broker::object_store::StoreCommand;
 use tidelog_broker::object_store::names::{Folder, ObjectHash};
 use tidelog_broker::partition::producers::Producers;
-use tidelog_broker::peer_protocol::{Envelope, SnapshotBody};
+use tidelog_broker::peer_protocol::{Envelope, EnvelopeFormat, SnapshotBody};
 use tidelog_broker::raft::{Change, Conf};
 use tidelog_broker::remote_segments::summary::Summary;
 use tidelog_protocol::id::{ClusterId, FileId, FileIds, FileKind, Offset, ReplicaId};
@@ -87,7 +87,7 @@ impl Samples {
     pub(crate) fn add_envelope(&mut self, envelope: &Envelope, written: &[Bytes]) {
         if let ([head], true) = (written, envelope.messages.is_empty()) {
             // The complement of the length precedes the header, and the CRC follows it.
-            let word = if envelope.level >= FeatureLevel::LAST_COPY { 4 } else { 0 };
+            let word = if envelope.format.has_checksum() { 4 } else { 0 };
             self.keep(Format::Envelope, &head.slice(ENVELOPE_HEAD + word..head.len() - word));
         }
         envelope.commands.iter().for_each(|command| self.keep(Format::Command, command));
@@ -295,7 +295,7 @@ fn restore(state: &Message) -> Option<Log> {
 
 /// Decodes an envelope with this header and no payload.
 fn decode_header(header: &[u8]) -> Option<Envelope> {
-    let version = FeatureLevel::NEWEST.formats().envelope.to_be_bytes();
+    let version = (EnvelopeFormat::default() as u16).to_be_bytes();
     let length = header.len() as u32;
     let mut frame = [&version[..], &length.to_be_bytes(), &(!(length + 14)).to_be_bytes(), header].concat();
     frame.extend(crc32c::crc32c(&frame).to_be_bytes());

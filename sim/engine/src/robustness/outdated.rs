@@ -59,6 +59,6 @@ pub(crate) fn check(host: &Host, former: FormerDisk, witness: (&mut Broker, Now)
 }
 
 fn only_status(envelope: Envelope) -> Envelope {
-    let Envelope { cluster, from, to, level, newest, status, .. } = envelope;
-    Envelope { cluster, from, to, level, newest, status, ..Envelope::default() }
+    let Envelope { cluster, from, to, format, newest, status, .. } = envelope;
+    Envelope { cluster, from, to, format, newest, status, ..Envelope::default() }
 }

@@ -162,8 +162,8 @@ pub struct Scenario {
     /// The number of times, per 100 simulated seconds, that a broker is killed and restarted while its disk is full.
     #[serde(default)]
     pub full_starts: u64,
-    /// Whether the run tests a rolling upgrade. The brokers start as an older version, the plan replaces them one at a
-    /// time, and a client then raises the feature level.
+    /// Whether the run tests an upgrade. The brokers start as an older version, the plan replaces them,
+    /// and a client then raises the feature level.
     #[serde(default)]
     pub older: bool,
     /// Whether the run ends with robustness tests of one broker: forged envelopes, recovery from damaged copies of its

@@ -435,25 +435,29 @@ fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     }
 }
 
-/// Draws a rolling upgrade. Some brokers are rolled back once before the feature level is raised. Later, some are
-/// started with the older version by mistake.
+/// Draws an upgrade, which is rolling only from the previous release. Some brokers are rolled back once before the
+/// feature level is raised. Later, some are started with the older version by mistake.
 fn draw_versions(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     if !scenario.older {
         return;
     }
     let (FeatureLevel(older), FeatureLevel(newer)) = scenario.versions();
     let mut rng = Rng::stream(scenario.seed, &[streams::UPGRADE, 1]);
-    let mut replace = |at: u64, node: u32, newest: u32, rng: &mut Rng| {
-        let fault = Fault::Version { target: Target::Node(node), newest, down: rng.between(5_000, SECOND) };
-        faults.push(TimedFault { at, fault });
+    let mut replace = |at: u64, nodes: &[u32], newest: u32, rng: &mut Rng| {
+        for node in nodes {
+            let fault = Fault::Version { target: Target::Node(*node), newest, down: rng.between(5_000, SECOND) };
+            faults.push(TimedFault { at, fault });
+        }
     };
     let mut at = scenario.paced(rng.between(SECOND, 12 * SECOND));
-    for node in 1..=scenario.nodes() {
-        replace(at, node, newer, &mut rng);
+    let nodes: Vec<u32> = (1..=scenario.nodes()).collect();
+    let at_once = if FeatureLevel(older) < FeatureLevel::PREVIOUS_RELEASE { nodes.len() } else { 1 };
+    for nodes in nodes.chunks(at_once) {
+        replace(at, nodes, newer, &mut rng);
         if rng.per_mille(500) {
             let back = at + scenario.paced(rng.between(2 * SECOND, 5 * SECOND));
-            replace(back, node, older, &mut rng);
-            replace(back + scenario.paced(rng.between(SECOND, 4 * SECOND)), node, newer, &mut rng);
+            replace(back, nodes, older, &mut rng);
+            replace(back + scenario.paced(rng.between(SECOND, 4 * SECOND)), nodes, newer, &mut rng);
         }
         at += scenario.paced(rng.between(SECOND, 5 * SECOND));
     }
@@ -461,8 +465,8 @@ fn draw_versions(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     for _ in 0..rng.below(4) {
         let node = rng.between(1, u64::from(scenario.brokers)) as u32;
         let wrong = rng.between(late, late + scenario.paced(15 * SECOND));
-        replace(wrong, node, older, &mut rng);
-        replace(wrong + scenario.paced(rng.between(SECOND, 3 * SECOND)), node, newer, &mut rng);
+        replace(wrong, &[node], older, &mut rng);
+        replace(wrong + scenario.paced(rng.between(SECOND, 3 * SECOND)), &[node], newer, &mut rng);
     }
 }
 

@@ -4,7 +4,7 @@
 //! follows a cycle of its own. The multiple of twenty is a long run, which costs as much as about ten focused ones.
 //!
 //! Tiered storage and backups work on the topics of the other features. They have no turns of their own, and join
-//! theirs. Rolling upgrades join some turns too, because every real upgrade has other features.
+//! theirs. Upgrades join some turns too, because every real upgrade has other features.
 
 use super::features::{Feature, FeatureSet};
 

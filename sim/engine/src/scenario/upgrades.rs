@@ -1,4 +1,4 @@
-//! The broker versions of a run that tests a rolling upgrade.
+//! The broker versions of a run that tests an upgrade.
 
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::rng::Rng;
@@ -8,7 +8,7 @@ use super::features::Feature;
 use super::shape::Shape;
 use crate::random::streams;
 
-/// The share of long runs that test a rolling upgrade.
+/// The share of long runs that test an upgrade.
 const UPGRADE_PER_MILLE: u64 = 150;
 /// The newest feature levels of the earlier releases.
 const RELEASED: [u32; 5] = [4, 8, 11, 13, 16];
@@ -26,11 +26,13 @@ impl Scenario {
         let FeatureLevel(newest) = FeatureLevel::NEWEST;
         let lowest = shape.features.iter().map(|feature| feature.level().0).max().unwrap_or(0);
         let any = rng.between(lowest.into(), u64::from(newest) - 1) as u32;
-        let older = match rng.below(3) {
+        let older = match rng.below(4) {
             // The most formats change in such an upgrade. A long run would have few features.
             0 if self.is_focused() => any.min(lowest + rng.below(3) as u32),
             0 | 1 => RELEASED.into_iter().find(|level| *level >= any).unwrap_or(any),
-            _ => any,
+            2 => any,
+            // Only this upgrade is a rolling one.
+            _ => FeatureLevel::PREVIOUS_RELEASE.0,
         };
         self.variations.levels = Some((older, newest));
     }

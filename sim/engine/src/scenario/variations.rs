@@ -129,10 +129,10 @@ pub struct Variations {
     /// The damage to several disks at once, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) damage: Option<super::DamageSpec>,
-    /// The newest feature levels that the older and the newer version of a rolling upgrade support.
+    /// The newest feature levels that the older and the newer version of an upgrade support.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) levels: Option<(u32, u32)>,
-    /// Whether a rolling upgrade without `levels` reaches a level with consumer groups and retention in any case.
+    /// Whether an upgrade without `levels` reaches a level with consumer groups and retention in any case.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) full_upgrade: bool,
     /// See [`Scenario::focus`].

@@ -150,6 +150,7 @@ impl World {
             | Input::Identified { .. }
             | Input::Discovered { .. }
             | Input::Called { .. }
+            | Input::OlderPeer { .. }
             | Input::Computed { .. }
             | Input::StoreDone { .. }
             | Input::Stop => {}

@@ -47,6 +47,7 @@ impl From<&Input> for Cause {
             | Input::Identified { .. }
             | Input::Discovered { .. }
             | Input::Called { .. }
+            | Input::OlderPeer { .. }
             | Input::Stop => Self::Other,
         }
     }

@@ -4,7 +4,7 @@
 //! those is encoded and decoded. All other envelopes are.
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer_protocol::{BadEnvelope, Envelope, GroupMessage, MessageKind};
+use tidelog_broker::peer_protocol::{BadEnvelope, Envelope, EnvelopeFormat, GroupMessage, MessageKind};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits;
@@ -85,7 +85,7 @@ impl World {
             rt.tally.stray_messages += 1;
             rt.tally.fault(if how == Delivery::Late { "late_message" } else { "duplicate_message" });
         }
-        let is_supported = envelope.level <= host.supported_level;
+        let is_supported = envelope.format <= EnvelopeFormat::at(host.supported_level);
         if is_supported && self.bit_flips.hits(rt, &envelope) {
             let Some(read) = self.bit_flips.in_envelope(rt, oracles, &envelope) else {
                 record_loss(&network.net, rt, &envelope, "because it is damaged");
@@ -133,8 +133,7 @@ fn round_trip(envelope: &Envelope, newest: FeatureLevel, may_be_damaged: bool) -
     let length = frame.split_to(4);
     assert_eq!(length[..], (frame.len() as u32).to_be_bytes(), "an envelope has a wrong length prefix");
     assert!(frame.len() <= limits::ENVELOPE_BYTES_MAX as usize, "an envelope exceeds the size limit");
-    // Several feature levels share one format, so decoding does not recover the level.
-    let read = Envelope { level: envelope.level, ..Envelope::decode(frame, newest)? };
+    let read = Envelope::decode(frame, newest)?;
     let is_same = read == *envelope || (may_be_damaged && is_part_of(&read, envelope));
     assert!(is_same, "an envelope changed when it was encoded and decoded");
     Ok(read)

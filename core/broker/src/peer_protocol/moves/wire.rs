@@ -28,7 +28,6 @@ pub(in crate::peer_protocol) struct Wire {
     wants_usage: bool,
     #[prost(message, optional, tag = "9")]
     usage: Option<WireUsage>,
-    /// Since envelope version 16.
     #[prost(bool, tag = "10")]
     is_past_disk_limit: bool,
 }
@@ -94,7 +93,7 @@ struct WireReplica {
     voters: Vec<u64>,
     #[prost(uint64, repeated, tag = "11")]
     outgoing: Vec<u64>,
-    /// Empty, or a start and an end. Since envelope version 15.
+    /// Empty, or a start and an end.
     #[prost(int64, repeated, tag = "12")]
     gap: Vec<i64>,
     /// Empty, or a term and an index. Since envelope version 19.
@@ -128,10 +127,8 @@ fn states(node: NodeId) -> [MoveState; 15] {
         TooFewVoters,
         Outpaced,
         NoProgress,
-        // Since envelope version 15.
         NoStore(node),
         MarkerMissing(node),
-        // Since envelope version 16.
         BrokenLink(node),
         // Since envelope version 19.
         Damaged(node),

@@ -41,7 +41,7 @@ impl RaftGroup {
         let is_replaced_candidate = matches!(kind, MessageKind::PreVote | MessageKind::Vote)
             && self.predates_recovery(raft.log_term, raft.term);
         let mut message = adapter::inbound(raft, from, to, self.last(), leading)?;
-        // Version 0.3.0 still campaigns with such a log.
+        // The recovery of the controller has replaced that log, so it must never win an election.
         if is_replaced_candidate {
             return Ok(());
         }

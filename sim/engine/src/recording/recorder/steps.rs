@@ -122,6 +122,7 @@ impl Scope<'_> {
             Input::Flushed { conn } => (format!("has sent its responses to {}", client(conn)), Weight::Routine),
             Input::Discovered { node } => (format!("finds broker {node} at an address to join"), Weight::Normal),
             Input::Called { node, .. } => (format!("is called by broker {node} of another cluster"), Weight::Normal),
+            Input::OlderPeer { node } => (format!("drops an old message of broker {node}"), Weight::Normal),
             Input::Lost { node } => (format!("loses its connection to broker {node}"), Weight::Normal),
             Input::Computed { .. } => ("receives the result of a background job".to_owned(), Weight::Normal),
             Input::StoreDone { result, .. } => {

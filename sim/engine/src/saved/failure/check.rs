@@ -277,7 +277,7 @@ fn check_reserved_topics(scenario: &Scenario) -> Result<(), String> {
     }
 }
 
-/// Checks that a rolling upgrade starts at a feature level that supports the workloads.
+/// Checks that an upgrade starts at a feature level that supports the workloads.
 fn check_levels(scenario: &Scenario) -> Result<(), String> {
     let it = &scenario.variations;
     let (FeatureLevel(older), FeatureLevel(newer)) = scenario.versions();

@@ -19,7 +19,7 @@ pub(super) struct Entry {
     pub(super) is_background: bool,
     /// The fewest brokers with which the feature can work.
     pub(super) brokers_min: u32,
-    /// The feature level that the workload needs from its start. A rolling upgrade begins at this level or above. A
+    /// The feature level that the workload needs from its start. An upgrade begins at this level or above. A
     /// workload that waits until the level is raised needs none.
     level: FeatureLevel,
     /// The situations that show that the feature did work in a run, each with the count that it must reach.
@@ -261,7 +261,7 @@ register! {
         profile: Profile { intensify: intensify::connect, ..PROFILE },
         ..ENTRY
     };
-    Upgrade, "upgrade", "A rolling upgrade from an older version, with rollbacks, and a new feature level.", Entry {
+    Upgrade, "upgrade", "An upgrade from an older version, with rollbacks, and a new feature level.", Entry {
         work: &[("level_raised", 1)],
         profile: Profile {
             seconds: 16,

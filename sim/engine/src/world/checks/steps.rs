@@ -81,7 +81,7 @@ fn input_kind(input: &Input) -> u64 {
         Input::Request { request, .. } if !request.batches.is_empty() => 7,
         Input::Opened { .. } | Input::Request { .. } | Input::Flushed { .. } | Input::Closed { .. } => 0,
         Input::Wake | Input::DiskSpace(_) | Input::Identified { .. } => 1,
-        Input::Lost { .. } | Input::Discovered { .. } | Input::Called { .. } => 2,
+        Input::Lost { .. } | Input::Discovered { .. } | Input::Called { .. } | Input::OlderPeer { .. } => 2,
         Input::DiskDone { result, .. } => 3 + u64::from(result.is_err()),
         Input::Computed { .. } => 5,
         Input::StoreDone { result, .. } => 64 + u64::from(result.is_err()),

@@ -39,7 +39,7 @@ impl BitFlips {
 
     /// Returns whether to flip a bit of this envelope. The formats below feature level 17 have no checksum.
     pub(crate) fn hits(&mut self, rt: &Runtime, envelope: &Envelope) -> bool {
-        if rt.now < self.next_in_envelope || rt.phase != Phase::Faults || envelope.level < FeatureLevel::LAST_COPY {
+        if rt.now < self.next_in_envelope || rt.phase != Phase::Faults || !envelope.format.has_checksum() {
             return false;
         }
         // Most envelopes are heartbeats.
@@ -123,7 +123,7 @@ fn replace_in_envelopes(effects: &mut Effects, group: RaftGroupId, index: Index,
 /// Returns whether `read` equals `sent`, except that appends may lack their last entries.
 pub(crate) fn is_part_of(read: &Envelope, sent: &Envelope) -> bool {
     // Several feature levels share one format, so decoding does not recover the level.
-    let mut expected = Envelope { level: read.level, had_damaged_batch: read.had_damaged_batch, ..sent.clone() };
+    let mut expected = Envelope { had_damaged_batch: read.had_damaged_batch, ..sent.clone() };
     for (expected, read) in expected.messages.iter_mut().zip(&read.messages) {
         expected.raft.entries.truncate(read.raft.entries.len());
     }

@@ -308,13 +308,13 @@ impl TransactionFaults {
             return;
         }
         if self.spec.stale_markers > 0 {
-            let Envelope { cluster, from: sender, to: receiver, level, newest, .. } = *envelope;
+            let Envelope { cluster, from: sender, to: receiver, format, newest, .. } = *envelope;
             let coordinator_messages = envelope.coordinator_messages.clone();
             let copy = Envelope {
                 cluster,
                 from: sender,
                 to: receiver,
-                level,
+                format,
                 newest,
                 coordinator_messages,
                 ..Envelope::default()
