@@ -1,52 +1,38 @@
 """Reassigns and throttles partitions with the requests of Kafka's reassignment tool, and waits for the result."""
 
-import struct
 import time
 from collections.abc import Mapping
 from typing import Any
 
 from confluent_kafka import admin
 from harness import Settings, as_text
+from harness.wire import Message
 
 from . import BenchmarkError
 from .client import Topic
 from .cluster import Cluster
-from .protocol import NO_TAGS, TIMEOUT, Assignment, Reader, check, compact_length, compact_string, retry, string
+from .protocol import TIMEOUT, TIMEOUT_MS, Assignment, check, only, retry
 
-ALTER_PARTITION_REASSIGNMENTS = 45
 SIDES = ("leader", "follower")
 #: How long the moves of one measurement may take, in seconds.
 MOVE_TIMEOUT = 600
 
 
-def check_result(response: Reader) -> None:
-    code, message = response.number(">h"), response.take(response.compact_length())
-    if code and message:
-        raise BenchmarkError(f"the reassignment was refused: {str(message, 'utf-8')}")
-    check(code)
+def check_result(result: Message) -> None:
+    if result["ErrorCode"] and result["ErrorMessage"]:
+        raise BenchmarkError(f"the reassignment was refused: {result['ErrorMessage']}")
+    check(result["ErrorCode"])
 
 
 def reassign(topic: Topic, assignment: Assignment) -> None:
     """Starts the moves of all partitions with one request."""
-    partitions = b"".join(
-        struct.pack(">i", partition) + compact_length(len(it)) + struct.pack(f">{len(it)}i", *it) + NO_TAGS
-        for partition, it in enumerate(assignment)
-    )
+    partitions = [{"PartitionIndex": index, "Replicas": it} for index, it in enumerate(assignment)]
+    request = {"TimeoutMs": TIMEOUT_MS, "Topics": [{"Name": topic.name, "Partitions": partitions}]}
     with topic.cluster.connect() as connection:
-        connection.write_frame(
-            struct.pack(">hhi", ALTER_PARTITION_REASSIGNMENTS, 0, 0) + string("bench") + NO_TAGS,
-            struct.pack(">i", TIMEOUT * 1000) + compact_length(1) + compact_string(topic.name),
-            compact_length(len(assignment)) + partitions + NO_TAGS + NO_TAGS,
-        )
-        response = connection.read_frame()
-        response.take(9)  # The header and the throttle time.
-        check_result(response)
-        response.compact_length()
-        response.take(response.compact_length())  # The topic.
-        for _ in range(response.compact_length()):
-            response.take(4)
-            check_result(response)
-            response.take(len(NO_TAGS))
+        response = connection.call("AlterPartitionReassignments", 0, request)
+    check_result(response)
+    for result in only(response["Responses"])["Partitions"]:
+        check_result(result)
 
 
 def await_assignment(topic: Topic, assignment: Assignment) -> float:

@@ -11,10 +11,11 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import ROOT
+from harness.wire import batches
 
 from . import BenchmarkError, disk
 from .cluster import Cluster
-from .protocol import KIB, MIB, TIMEOUT, Assignment, Batch, Connection, RetriableError, batches, retry
+from .protocol import KIB, MIB, TIMEOUT, Assignment, Batch, Connection, RetriableError, retry
 
 #: The most requests that an idempotent producer may have in flight on a connection.
 IN_FLIGHT = 5

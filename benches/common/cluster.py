@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Literal
 
 import harness
+from harness import wire
 from harness.kafka import BROKER_JVM
 
 from . import BenchmarkError, disk
@@ -52,6 +53,8 @@ class Cluster:
     """Brokers with empty data directories. They run from `start` to `kill` or `close`."""
 
     def __init__(self, system: System, parent: Path, size: int) -> None:
+        # The null sink could not download them, because its environment has no proxy variables.
+        wire.definitions()
         self.system, self.directory = system, Path(tempfile.mkdtemp(dir=parent))
         self.brokers = harness.Cluster(size, self.create_broker).brokers
         self.ports = [broker.port for broker in self.brokers]

@@ -9,10 +9,12 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness.wire import batches
+
 from . import BenchmarkError, Figures, disk
 from .client import LibrdkafkaProducer, Producer, Topic, consume
 from .cluster import Cluster
-from .protocol import KIB, MIB, TIMEOUT, Batch, Connection, batches, retry
+from .protocol import KIB, MIB, TIMEOUT, Batch, Connection, retry
 
 #: The timestamp with which ListOffsets returns the start of a partition.
 EARLIEST = -2

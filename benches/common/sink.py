@@ -6,24 +6,26 @@ import struct
 import sys
 import threading
 
-from . import BenchmarkError, protocol
-from .protocol import MIB, Reader, array, string
+from harness.wire import Message, api_key, api_names, codec, framed
+
+from . import BenchmarkError
+from .protocol import MIB, PRODUCE_RESULT, VERSIONS, only
 
 #: Holds several of the largest requests, which have about 1 MiB.
 BUFFER_BYTES = 8 * MIB
 LENGTH = struct.Struct(">i")
-#: The API key, the correlation id and the length of the client id.
-HEADER = struct.Struct(">h2x4sh")
+#: The API key, its version, the correlation id and the length of the client id.
+HEADER = struct.Struct(">hh4sh")
 #: The length of the topic's name in a Produce request for one topic, without a transactional id.
 PRODUCE_START = struct.Struct(">12xh")
 #: A partition, the length of its batch, and the batch's number of records.
 PARTITION = struct.Struct(">ii57xi")
-PARTITION_RESPONSE = struct.Struct(">ihqq")
 
 
 class Sink:
     def __init__(self, port: int) -> None:
         self.port, self.lock = port, threading.Lock()
+        self.apis = api_names()
         self.end_offsets: dict[str, list[int]] = {}
 
     def serve(self, stream: socket.socket) -> None:
@@ -45,14 +47,18 @@ class Sink:
                     start, end = 0, end - start
 
     def handle(self, request: memoryview) -> bytes:
-        api, correlation_id, client_id_bytes = HEADER.unpack_from(request)
+        key, version, correlation_id, client_id_bytes = HEADER.unpack_from(request)
+        api = self.apis[key]
         body = request[HEADER.size + max(client_id_bytes, 0):]
         with self.lock:
-            response = self.acknowledge(body) if api == protocol.PRODUCE else self.respond(api, Reader(body))
-        return b"".join([LENGTH.pack(4 + len(response)), correlation_id, response])
+            if api == "Produce":
+                return framed(correlation_id, self.acknowledge(body))
+            # Only ApiVersions arrives in a flexible version, and its request does not matter.
+            fields = {} if api == "ApiVersions" else codec(f"{api}Request", version).decode(body)
+            return framed(correlation_id, codec(f"{api}Response", version).encode(self.respond(api, fields)))
 
     def acknowledge(self, request: memoryview) -> bytes:
-        """Does without a `Reader`, which would cost more than receiving a small batch."""
+        """Does without the codec, which would cost more than receiving a small batch."""
         name_end = PRODUCE_START.size + PRODUCE_START.unpack_from(request)[0]
         end_offsets = self.end_offsets[str(request[PRODUCE_START.size:name_end], "utf-8")]
         at = name_end + 4
@@ -60,39 +66,38 @@ class Sink:
         parts = [bytes(request[8:at])]
         while at < len(request):
             partition, length, records = PARTITION.unpack_from(request, at)
-            parts.append(PARTITION_RESPONSE.pack(partition, 0, end_offsets[partition], -1))
+            parts.append(PRODUCE_RESULT.pack(partition, 0, end_offsets[partition], -1))
             end_offsets[partition] += records
             at += 8 + length
         return b"".join(parts) + bytes(4)
 
-    def respond(self, api: int, request: Reader) -> bytes:
+    def respond(self, api: str, request: Message) -> Message:
         match api:
-            case protocol.API_VERSIONS:
-                # librdkafka sends version 3 and the Java client version 4. Their responses are the same.
-                versions = [struct.pack(">hhhx", key, it, it) for key, it in protocol.VERSIONS.items()]
-                return struct.pack(">hB", 0, len(versions) + 1) + b"".join(versions) + bytes(5)
-            case protocol.LIST_OFFSETS:
-                request.take(4)
-                topic, partition = request.topic(), request.number(">4xi")
-                end = struct.pack(">ihqq", partition, 0, -1, self.end_offsets[topic][partition])
-                return array([string(topic) + array([end])])
-            case protocol.METADATA:
-                broker = bytes(4) + string("127.0.0.1") + struct.pack(">ih", self.port, -1)
-                topics = [self.describe(request.string()) for _ in range(request.number())]
-                return bytes(4) + array([broker]) + bytes(6) + array(topics)
-            case protocol.CREATE_TOPICS:
-                topic = request.topic()
-                self.end_offsets[topic] = [0] * request.number()
-                return bytes(4) + array([string(topic) + bytes(4)])
-            case protocol.DELETE_TOPICS:
-                return bytes(4) + array([string(request.topic()) + bytes(2)])
-            case protocol.INIT_PRODUCER_ID:
-                return bytes(16)
-        raise BenchmarkError(f"the null sink does not support API key {api}")
+            case "ApiVersions":
+                keys = [{"ApiKey": api_key(name), "MinVersion": it, "MaxVersion": it} for name, it in VERSIONS.items()]
+                return {"ApiKeys": keys}
+            case "ListOffsets":
+                topic = only(request["Topics"])
+                partition = topic["Partitions"][0]["PartitionIndex"]
+                end = {"PartitionIndex": partition, "Offset": self.end_offsets[topic["Name"]][partition]}
+                return {"Topics": [{"Name": topic["Name"], "Partitions": [end]}]}
+            case "Metadata":
+                topics = [self.describe(it["Name"]) for it in request["Topics"] or []]
+                brokers = [{"Host": "127.0.0.1", "Port": self.port}]
+                return {"Brokers": brokers, "ClusterId": "", "ControllerId": 0, "Topics": topics}
+            case "CreateTopics":
+                topic = only(request["Topics"])
+                self.end_offsets[topic["Name"]] = [0] * topic["NumPartitions"]
+                return {"Topics": [{"Name": topic["Name"]}]}
+            case "DeleteTopics":
+                return {"Responses": [{"Name": name} for name in request["TopicNames"]]}
+            case "InitProducerId":
+                return {"ProducerId": 0}
+        raise BenchmarkError(f"the null sink does not support {api}")
 
-    def describe(self, topic: str) -> bytes:
-        partitions = [struct.pack(">2xi20x", it) for it in range(len(self.end_offsets[topic]))]
-        return bytes(2) + string(topic) + bytes(1) + array(partitions)
+    def describe(self, topic: str) -> Message:
+        partitions = [{"PartitionIndex": it, "LeaderEpoch": 0} for it in range(len(self.end_offsets[topic]))]
+        return {"Name": topic, "Partitions": partitions}
 
 
 if __name__ == "__main__":

@@ -3,8 +3,9 @@
 import contextlib
 import select
 import socket
-import struct
 import time
+
+from harness.wire import framed
 
 from benches.common import BenchmarkError, Figures
 from benches.common.client import Topic
@@ -33,8 +34,8 @@ class Connections:
             topic.records += 1
             # With a timeout, Python would poll the socket before each call.
             connection.socket.settimeout(None)
-            request = b"".join(produce_request(topic.name, partition))
-            self.streams[connection.socket.fileno()] = connection.socket, struct.pack(">i", len(request)) + request
+            request = framed(*produce_request(topic.name, partition))
+            self.streams[connection.socket.fileno()] = connection.socket, request
             self.poller.register(connection.socket, select.EPOLLIN)
 
     def run(self, seconds: float) -> int:

@@ -4,7 +4,6 @@ import argparse
 import asyncio
 import multiprocessing
 import statistics
-import struct
 import sys
 import tempfile
 import time
@@ -17,12 +16,11 @@ from harness.report import positive, print_table
 from benches.common import BenchmarkError
 from benches.common.client import Topic
 from benches.common.cluster import Cluster, System, named_systems, raise_open_file_limit, running
-from benches.common.protocol import TIMEOUT, Connection, check, retry, string
+from benches.common.protocol import TIMEOUT, Connection, check, retry
 from benches.common.report import KAFKA
 
 from .members import Group
 
-FIND_COORDINATOR = 10
 PROBE_INTERVAL = 0.005
 TIME = "Until the group is stable, s"
 WAIT = "Longest wait of another client, ms"
@@ -31,8 +29,7 @@ WAIT = "Longest wait of another client, ms"
 def find_coordinator(cluster: Cluster) -> None:
     """Makes the broker create its offsets topic."""
     with cluster.connect() as connection:
-        connection.write_frame(struct.pack(">hhi", FIND_COORDINATOR, 0, 0), string("bench"), string("any"))
-        check(connection.read_frame().number(">4xh"))
+        check(connection.call("FindCoordinator", 0, {"Key": "any"})["ErrorCode"])
 
 
 def probe(port: int, topic: str, pipe: Pipe) -> None:

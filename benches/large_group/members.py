@@ -1,16 +1,16 @@
 """Members of the consumer protocol (KIP-848) that only send heartbeats, each on its own connection."""
 
 import asyncio
-import struct
 import time
 import uuid
 
-from benches.common import BenchmarkError
-from benches.common.protocol import NO_TAGS, Reader, check, compact_length, compact_string, string
+from harness.wire import Message, decode_response, encode_request, framed
 
-CONSUMER_GROUP_HEARTBEAT = 68
+from benches.common import BenchmarkError
+from benches.common.protocol import check
+
+HEARTBEAT = ("ConsumerGroupHeartbeat", 1)
 REBALANCE_TIMEOUT_MS = 300_000
-NULL = compact_length(-1)
 
 
 class Group:
@@ -67,30 +67,26 @@ class Member:
 
     def request(self) -> bytes:
         joins = self.epoch == 0
-        header = struct.pack(">hhi", CONSUMER_GROUP_HEARTBEAT, 1, 0) + string("bench") + NO_TAGS
-        names = compact_string(self.group.name) + compact_string(self.id)
-        identity = names + struct.pack(">i", self.epoch) + NULL + NULL
-        timeout = struct.pack(">i", REBALANCE_TIMEOUT_MS if joins else -1)
-        topics = compact_length(1) + compact_string(self.group.topic) if joins else NULL
-        owned = NULL if self.has_confirmed else compact_length(0)
-        if self.owned and not self.has_confirmed:
-            indexes = compact_length(len(self.owned)) + struct.pack(f">{len(self.owned)}i", *self.owned)
-            owned = compact_length(1) + self.topic_id + indexes + NO_TAGS
-        body = header + identity + timeout + topics + NULL + NULL + owned + NO_TAGS
-        return struct.pack(">i", len(body)) + body
+        owned = [{"TopicId": self.topic_id, "Partitions": self.owned}] if self.owned else []
+        return framed(encode_request(*HEARTBEAT, {
+            "GroupId": self.group.name,
+            "MemberId": self.id,
+            "MemberEpoch": self.epoch,
+            "RebalanceTimeoutMs": REBALANCE_TIMEOUT_MS if joins else -1,
+            "SubscribedTopicNames": [self.group.topic] if joins else None,
+            "TopicPartitions": None if self.has_confirmed else owned,
+        }))
 
-    def receive(self, response: Reader) -> float:
+    def receive(self, response: Message) -> float:
         """Returns the seconds until the next heartbeat."""
-        check(response.number(">9xh"))
-        for _ in "error message", "member id":
-            response.take(response.compact_length())
-        self.epoch, interval_ms, has_assignment = response.fields(">iib")
+        check(response["ErrorCode"])
+        self.epoch = response["MemberEpoch"]
         assigned = self.owned
-        if has_assignment > 0:
+        if response["Assignment"] is not None:
             assigned = set()
-            if response.compact_length():
-                self.topic_id = bytes(response.take(16))
-                assigned = set(response.fields(f">{response.compact_length()}i"))
+            for topic in response["Assignment"]["TopicPartitions"]:
+                self.topic_id = topic["TopicId"]
+                assigned = set(topic["Partitions"])
         self.has_confirmed = assigned == self.owned
         for partition in self.owned - assigned:
             del self.group.owners[partition]
@@ -98,13 +94,13 @@ class Member:
             if self.group.owners.setdefault(partition, self) is not self:
                 raise BenchmarkError(f"partition {partition} has two owners")
         self.owned = assigned
-        return float(interval_ms) / 1000 if self.has_confirmed else 0
+        return float(response["HeartbeatIntervalMs"]) / 1000 if self.has_confirmed else 0
 
     async def run(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while True:
             writer.write(self.request())
             frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-            pause = self.receive(Reader(memoryview(frame)))
+            pause = self.receive(decode_response(*HEARTBEAT, frame))
             self.group.heartbeats += 1
             self.group.check_stable()
             await asyncio.sleep(pause)

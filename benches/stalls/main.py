@@ -5,9 +5,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness import Broker, jars, wait_until
+from harness import Broker, wait_until
 from harness.report import positive, print_table
-from harness.wire import Protocol
 
 from benches.common.arguments import within
 from benches.common.cluster import raise_open_file_limit
@@ -65,7 +64,6 @@ def main(parser: argparse.ArgumentParser) -> int:
         options.percent = options.idle = 1
     Broker.is_measured = not options.smoke
     raise_open_file_limit()
-    protocol = Protocol(jars("pom.xml"))
     percent = options.percent
     for program in options.tidelog:
         print(f"\n{program}", flush=True)
@@ -73,7 +71,7 @@ def main(parser: argparse.ArgumentParser) -> int:
             tempfile.TemporaryDirectory(prefix="tidelog-stalls-", dir=options.dir) as directory,
             Broker(settings=SETTINGS, program=program, directory=Path(directory)) as broker,
         ):
-            run = Run(broker, protocol, partitions=100 * percent, groups=2000 * percent, members=50 * percent)
+            run = Run(broker, partitions=100 * percent, groups=2000 * percent, members=50 * percent)
             measure(run, options.idle)
         columns = ("took", "cpu", "wait", "w. cpu")
         print_table("Milliseconds", {it: {name: row[it] for name, row in run.rows.items()} for it in columns})

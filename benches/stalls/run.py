@@ -10,7 +10,7 @@ from multiprocessing.connection import Connection as Pipe
 from pathlib import Path
 
 from harness import Broker
-from harness.wire import Message, Protocol
+from harness.wire import Message, decode_response, encode_request, framed
 
 from benches.common import BenchmarkError, Figures
 from benches.common.protocol import Connection, check
@@ -59,7 +59,7 @@ def call_in_turn(connection: Connection, requests: Sequence[bytes]) -> list[byte
     responses = []
     for request in requests:
         connection.write_frame(request)
-        responses.append(bytes(connection.read_frame().data))
+        responses.append(bytes(connection.read_frame()))
     return responses
 
 
@@ -67,14 +67,14 @@ def call_at_once(connections: Sequence[Connection], requests: Sequence[bytes]) -
     """Sends one request on each connection, and then reads all responses."""
     for connection, request in zip(connections, requests, strict=True):
         connection.write_frame(request)
-    return [bytes(connection.read_frame().data) for connection in connections]
+    return [bytes(connection.read_frame()) for connection in connections]
 
 
 def call_pipelined(connection: Connection, requests: Sequence[bytes]) -> list[bytes]:
     """Sends all requests on one connection, without waiting for their responses."""
-    frames = b"".join(len(request).to_bytes(4) + request for request in requests)
+    frames = b"".join(map(framed, requests))
     with ThreadPoolExecutor() as pool:
-        reading = pool.submit(lambda: [bytes(connection.read_frame().data) for _ in requests])
+        reading = pool.submit(lambda: [bytes(connection.read_frame()) for _ in requests])
         connection.socket.sendall(frames)
         return reading.result()
 
@@ -95,7 +95,6 @@ class Run:
     """
 
     broker: Broker
-    protocol: Protocol
     partitions: int
     groups: int
     members: int
@@ -106,10 +105,10 @@ class Run:
         return Connection.to(self.broker.port)
 
     def encode(self, api: str, request: Message) -> bytes:
-        return self.protocol.encode_request(api, VERSIONS[api], request)
+        return encode_request(api, VERSIONS[api], request)
 
     def decode(self, api: str, response: bytes) -> Message:
-        return self.protocol.decode_response(api, VERSIONS[api], response)
+        return decode_response(api, VERSIONS[api], response)
 
     def expect(self, api: str, responses: Sequence[bytes], path: str, expected: int) -> None:
         """Checks that the responses have this many items at a path such as "Topics Partitions", and no error."""

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import harness
 from confluent_kafka import KafkaException
+from harness import wire
 from harness.broker import require_optimized
 from harness.report import positive, print_table
 
@@ -155,6 +156,8 @@ def main(parser: argparse.ArgumentParser) -> int:
     options.binary = str(systems[0].path)
     if not options.smoke:
         require_optimized(options.binary)
+    # Loading them later would add to the time of the first start.
+    wire.definitions()
     measures = {"tidelog": measure_tidelog, KAFKA: measure_kafka}
     try:
         for size in options.brokers:

@@ -11,12 +11,13 @@ from pathlib import Path
 import harness
 from confluent_kafka import KafkaException
 from harness.report import positive, print_table
+from harness.wire import batches
 
 from benches.common import BenchmarkError
 from benches.common.admin import await_assignment, reassign
 from benches.common.client import Producer, Topic
 from benches.common.cluster import System, running
-from benches.common.protocol import KIB, MIB, TIMEOUT, Batch, batches, retry
+from benches.common.protocol import KIB, MIB, TIMEOUT, Batch, retry
 
 from .tiers import (
     ALL_REMOTE,

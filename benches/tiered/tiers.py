@@ -5,7 +5,6 @@ import dataclasses
 import http.client
 import json
 import re
-import struct
 import sys
 import tempfile
 import time
@@ -19,18 +18,7 @@ from benches.common import BenchmarkError
 from benches.common.admin import alter_configs
 from benches.common.client import Topic
 from benches.common.cluster import Cluster, System, running
-from benches.common.protocol import (
-    LIST_OFFSETS,
-    MIB,
-    NO_TAGS,
-    TIMEOUT,
-    Connection,
-    check,
-    compact_length,
-    compact_string,
-    retry,
-    string,
-)
+from benches.common.protocol import MIB, TIMEOUT, TIMEOUT_MS, Connection, check, only, retry
 
 EARLIEST_LOCAL, LATEST_TIERED = -4, -5
 #: As many as a tidelog broker runs.
@@ -119,21 +107,13 @@ def tier_offsets(topic: Topic, timestamp: int) -> int:
     """Returns the sum of an offset of each partition, with version 11 of ListOffsets."""
     total = 0
     for port, partitions in topic.leaders().items():
+        wanted = [{"PartitionIndex": it, "Timestamp": timestamp} for it in partitions]
+        request = {"ReplicaId": -1, "Topics": [{"Name": topic.name, "Partitions": wanted}], "TimeoutMs": TIMEOUT_MS}
         with Connection.to(port) as connection:
-            connection.write_frame(
-                struct.pack(">hhi", LIST_OFFSETS, 11, 0) + string("bench") + NO_TAGS + struct.pack(">ib", -1, 0),
-                compact_length(1) + compact_string(topic.name) + compact_length(len(partitions)),
-                b"".join(struct.pack(">iiq", it, -1, timestamp) + NO_TAGS for it in partitions),
-                NO_TAGS + struct.pack(">i", TIMEOUT * 1000) + NO_TAGS,
-            )
-            response = connection.read_frame()
-            response.take(9)  # The header and the throttle time.
-            response.compact_length()
-            response.take(response.compact_length())  # The topic.
-            for _ in range(response.compact_length()):
-                code, offset = response.fields(">4xh8xq5x")
-                check(code)
-                total += max(offset, 0)
+            response = connection.call("ListOffsets", 11, request)
+        for found in only(response["Topics"])["Partitions"]:
+            check(found["ErrorCode"])
+            total += max(found["Offset"], 0)
     return total
 
 

@@ -5,14 +5,13 @@ FETCH_SEED selects the records and the fetches.
 
 import os
 import random
-import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 import pytest
-from harness import Broker, Kafka, jars, wait_until
-from harness.wire import Connection, Message, Protocol, batch
+from harness import Broker, Kafka, wait_until
+from harness.wire import Connection, Message, batch, batches
 
 KIB, MIB = 1 << 10, 1 << 20
 SEED = int(os.environ.get("FETCH_SEED", "1"))
@@ -31,12 +30,8 @@ class Result(NamedTuple):
     size: int
 
 
-def connect(protocol: Protocol, broker: Broker) -> Connection:
-    return Connection(protocol, int(broker.address.rpartition(":")[2]))
-
-
-def fill(protocol: Protocol, broker: Broker, topic: str, ends: list[int], records: bytes) -> None:
-    connection = connect(protocol, broker)
+def fill(broker: Broker, topic: str, ends: list[int], records: bytes) -> None:
+    connection = Connection(broker.port)
 
     def is_written(partition: int) -> bool:
         topics = [{"Name": topic, "PartitionData": [{"Index": partition, "Records": records}]}]
@@ -68,23 +63,16 @@ def draw(rng: random.Random, ends: dict[str, list[int]], sizes: dict[str, int], 
     }
 
 
-def count_batches(records: bytes) -> int:
-    count, at = 0, 0
-    while at + 12 <= len(records) and (at := at + 12 + struct.unpack_from(">i", records, at + 8)[0]) <= len(records):
-        count += 1
-    return count
-
-
-def fetch(protocol: Protocol, broker: Broker, request: Message) -> Result:
-    connection = connect(protocol, broker)
+def fetch(broker: Broker, request: Message) -> Result:
+    connection = Connection(broker.port)
     started = time.monotonic()
     response = connection.call("Fetch", 12, request)
     has_waited = time.monotonic() - started > 0.9 * WAIT_MS / 1000
     results = [(topic["Topic"], it) for topic in response["Responses"] for it in topic["Partitions"]]
     errors = [(topic, it["PartitionIndex"], it["ErrorCode"]) for topic, it in results if it["ErrorCode"]]
     records = {it["PartitionIndex"]: it["Records"] or b"" for _, it in results if not it["ErrorCode"]}
-    batches = {partition: count_batches(it) for partition, it in records.items()}
-    return Result(has_waited, errors, batches, sum(map(len, records.values())))
+    counts = {partition: len(list(batches(it))) for partition, it in records.items()}
+    return Result(has_waited, errors, counts, sum(map(len, records.values())))
 
 
 def is_as_good(request: Message, size: int, ours: Result, theirs: Result) -> bool:
@@ -99,7 +87,6 @@ def is_as_good(request: Message, size: int, ours: Result, theirs: Result) -> boo
 @pytest.mark.parametrize("tier", ["memory", "disk", "store"])
 def test_fetches_wait_when_kafkas_do_and_are_as_full(tier: str) -> None:
     rng = random.Random(f"{SEED} {tier}")
-    protocol = Protocol(jars("tools.xml"))
     ends = {topic: [rng.randint(0, most) for _ in range(count)] for topic, (count, _, most) in TOPICS.items()}
     records = {topic: batch(value=rng.randbytes(size)) for topic, (_, size, _) in TOPICS.items()}
     sizes = {topic: len(it) for topic, it in records.items()}
@@ -109,9 +96,9 @@ def test_fetches_wait_when_kafkas_do_and_are_as_full(tier: str) -> None:
             tiering = {"remote.storage.enable": True, "local.retention.bytes": 1} if is_tiered else {}
             for topic in TOPICS:
                 broker.create_topic(topic, len(ends[topic]), {**SEGMENTS, **tiering})
-                fill(protocol, broker, topic, ends[topic], records[topic])
+                fill(broker, topic, ends[topic], records[topic])
         if tier == "store":
-            wait_until(lambda: has_remote_records(protocol, node, ends["large"]), "the deletion of local segments")
+            wait_until(lambda: has_remote_records(node, ends["large"]), "the deletion of local segments")
         if tier != "memory":
             node.stop()
             node.start()
@@ -119,8 +106,8 @@ def test_fetches_wait_when_kafkas_do_and_are_as_full(tier: str) -> None:
                 wait_until(lambda: node.count(topic) == sum(ends[topic]), f"the leaders of {topic}")  # noqa: B023
         requests = [draw(rng, ends, sizes, rng.choice(list(TOPICS))) for _ in range(FETCHES)]
         with ThreadPoolExecutor(12) as first, ThreadPoolExecutor(12) as second:
-            ours = first.map(lambda it: fetch(protocol, node, it), requests)
-            theirs = second.map(lambda it: fetch(protocol, kafka, it), requests)
+            ours = first.map(lambda it: fetch(node, it), requests)
+            theirs = second.map(lambda it: fetch(kafka, it), requests)
             results = list(zip(requests, ours, theirs, strict=True))
         node.assert_healthy()
     assert {it.has_waited for _, _, it in results} == {False, True}
@@ -128,10 +115,10 @@ def test_fetches_wait_when_kafkas_do_and_are_as_full(tier: str) -> None:
     assert not different, f"{len(different)} fetches differ with FETCH_SEED={SEED}: {min(map(str, different), key=len)}"
 
 
-def has_remote_records(protocol: Protocol, node: Broker, ends: list[int]) -> bool:
+def has_remote_records(node: Broker, ends: list[int]) -> bool:
     """Whether each partition of the topic `large` has only its last segment, of at most three batches, on the disk."""
     earliest_local = -4
     partitions = [{"PartitionIndex": it, "Timestamp": earliest_local} for it in range(len(ends))]
     request = {"ReplicaId": -1, "Topics": [{"Name": "large", "Partitions": partitions}]}
-    starts = connect(protocol, node).call("ListOffsets", 8, request)["Topics"][0]["Partitions"]
+    starts = Connection(node.port).call("ListOffsets", 8, request)["Topics"][0]["Partitions"]
     return all(it["Offset"] >= ends[it["PartitionIndex"]] - 3 for it in starts)

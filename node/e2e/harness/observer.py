@@ -3,8 +3,6 @@
 import collections
 import contextlib
 import logging
-import socket
-import struct
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -13,6 +11,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from .process import TIMEOUT, wait_until
+from .wire import Connection
 
 PARTITIONS = 3
 COMMITTED, UNCOMMITTED = "read_committed", "read_uncommitted"
@@ -124,13 +123,7 @@ class Observer:
     def coordinator(self, transactional_id: str) -> int:
         """Returns the id of the broker that coordinates a transactional id. confluent-kafka has no call for this."""
         host, port = self.bootstrap.split(",")[0].split(":")
-        key = transactional_id.encode()
-        # FindCoordinator version 1, without a client id, for key type 1.
-        request = struct.pack(">hhihh", 10, 1, 0, -1, len(key)) + key + b"\x01"
-        with socket.create_connection((host, int(port)), TIMEOUT) as connection:
-            connection.sendall(struct.pack(">i", len(request)) + request)
-            (length,) = struct.unpack(">i", connection.recv(4, socket.MSG_WAITALL))
-            response = connection.makefile("rb").read(length)
-        error, message_length = struct.unpack_from(">hh", response, 8)
-        assert error == 0, f"FindCoordinator failed with error {error}"
-        return int(struct.unpack_from(">i", response, 12 + max(message_length, 0))[0])
+        with Connection(int(port), host=host) as connection:
+            response = connection.call("FindCoordinator", 1, {"Key": transactional_id, "KeyType": 1})
+        assert response["ErrorCode"] == 0, f"FindCoordinator failed: {response}"
+        return int(response["NodeId"])

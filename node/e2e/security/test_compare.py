@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterator
 
 from confluent_kafka import KafkaError
-from harness import Broker, Kafka, jars
-from harness.wire import Connection, Message, Protocol, versions
+from harness import Broker, Kafka
+from harness.wire import Connection, Message, api_names, definitions, versions
 
 from .acl_administration import script
 from .acl_fixture import Fixture, Operation, acl, call_settled
@@ -77,8 +77,8 @@ def profiles(allow_everyone: bool) -> dict[str, list[Message]]:
 class Session:
     """Sends requests to one broker as one user, and records the facts of the responses."""
 
-    def __init__(self, protocol: Protocol, port: int, user: str, fixture: Fixture) -> None:
-        self.connection, self.fixture = Connection(protocol, port, user, password(user)), fixture
+    def __init__(self, port: int, user: str, fixture: Fixture) -> None:
+        self.connection, self.fixture = Connection(port, user, password(user)), fixture
         self.results: Results = {}
 
     def send(self, api: str, label: str, version: int, profile: str, request: Message) -> None:
@@ -140,20 +140,20 @@ def error_name(code: int) -> str:
     return KafkaError(code).name() if code else "ok"
 
 
-def advertised_versions(protocol: Protocol, connection: Connection) -> dict[str, list[int]]:
+def advertised_versions(connection: Connection) -> dict[str, list[int]]:
     """Returns the versions to test for each API that tidelog advertises."""
-    names, chosen = {key: name for name, key in protocol.keys.items()}, {}
+    names, chosen = api_names(), {}
     for advertised in connection.call("ApiVersions", 0, {})["ApiKeys"]:
         api = names[advertised["ApiKey"]]
         assert api in CASES, f"tidelog advertises {api}, which has no case in acl_requests.py"
-        oldest = max(advertised["MinVersion"], versions(protocol.definitions[f"{api}Request"]["validVersions"])[0])
+        oldest = max(advertised["MinVersion"], versions(definitions()[f"{api}Request"]["validVersions"])[0])
         chosen[api] = sorted({oldest, *CASES[api][1], advertised["MaxVersion"]})
     return {api: chosen[api] for api in CASES if api in chosen}
 
 
-def record(protocol: Protocol, broker: Broker, apis: dict[str, list[int]], allow_everyone: bool) -> Results:
-    fixture = Fixture(Connection(protocol, broker.port, "admin", password("admin")))
-    alice, admin = (Session(protocol, broker.port, user, fixture) for user in ("alice", "admin"))
+def record(broker: Broker, apis: dict[str, list[int]], allow_everyone: bool) -> Results:
+    fixture = Fixture(Connection(broker.port, "admin", password("admin")))
+    alice, admin = (Session(broker.port, user, fixture) for user in ("alice", "admin"))
     for profile, acls in profiles(allow_everyone).items():
         fixture.set_acls(acls)
         for api, version in ((name, it) for name in apis for it in apis[name]):
@@ -178,14 +178,14 @@ def settings(allow_everyone: bool) -> dict[str, object]:
     }
 
 
-def record_kafka(protocol: Protocol, apis: dict[str, list[int]], everyone: bool) -> Results:
+def record_kafka(apis: dict[str, list[int]], everyone: bool) -> Results:
     # The broker's connections to itself are anonymous. The other settings only save time.
     own = {"super.users": "User:admin;User:ANONYMOUS", "controller.quorum.append.linger.ms": 0,
            "share.coordinator.state.topic.replication.factor": 1, "share.coordinator.state.topic.min.isr": 1,
            "share.coordinator.state.topic.num.partitions": 1, "share.coordinator.append.linger.ms": 0,
            "group.coordinator.append.linger.ms": 0, "log.index.size.max.bytes": 65536}
     with Kafka(listeners=["SASL_PLAINTEXT"], settings=settings(everyone) | own) as broker:
-        return record(protocol, broker, apis, everyone)
+        return record(broker, apis, everyone)
 
 
 def differences(kafka: Results, tidelog: Results) -> dict[str, list[tuple[str, str]]]:
@@ -205,15 +205,14 @@ def differences(kafka: Results, tidelog: Results) -> dict[str, list[tuple[str, s
 
 
 def test_requests_have_the_results_that_kafka_gives() -> None:
-    protocol = Protocol(jars("tools.xml"))
     tidelog: Results = {}
     kafka: Results = {}
     for everyone in (False, True):
         with Broker(listeners=["SASL_PLAINTEXT"], settings=settings(everyone)) as node:
-            apis = advertised_versions(protocol, Connection(protocol, node.port, "admin", password("admin")))
-            tidelog |= record(protocol, node, apis, everyone)
+            apis = advertised_versions(Connection(node.port, "admin", password("admin")))
+            tidelog |= record(node, apis, everyone)
             node.assert_healthy()
-        kafka |= record_kafka(protocol, apis, everyone)
+        kafka |= record_kafka(apis, everyone)
     print(f"compared {len(kafka)} requests")
 
     lines = pathlib.Path(__file__).with_name("acl_differences.txt").read_text().splitlines()
