@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What the smoke test needs and this machine may not have. Each `need_*` installs only what is missing, quietly.
+# What the tests need and this machine may not have. Each `need_*` installs only what is missing, quietly.
 # Python 3.15, Go 1.27, Java 25, Maven 3.10 and Node.js 26 must be on the PATH.
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/tidelog-smoke
@@ -20,6 +20,10 @@ need_kcat() {
     command -v kcat >/dev/null || apt_install kcat
 }
 
+need_openssl() {
+    command -v openssl >/dev/null || apt_install openssl
+}
+
 need_confluent_kafka() {
     python3 -c 'import confluent_kafka' 2>/dev/null || need_python_clients
 }
@@ -33,7 +37,7 @@ installed_from() {
     cat "$@" | sha256sum | cut -c1-12
 }
 
-# Leaves in $python one that has all clients for Python, and what frames.py judges with.
+# Leaves in $python one that has all clients for Python, and their codecs.
 need_python_clients() {
     need_python_packages python venv
 }

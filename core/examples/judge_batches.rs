@@ -1,5 +1,5 @@
 //! Judges record batches as a broker judges what producers send: standard input holds each behind its length (four bytes,
-//! big-endian); one line is printed for each, `ok` or the error's name. `.ci/clients/frames.py` compares that with what clients read.
+//! big-endian); one line is printed for each, `ok` or the error's name. `node/e2e/frames` compares that with what clients read.
 
 use std::io::{Read, Write};
 

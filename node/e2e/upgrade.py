@@ -8,7 +8,7 @@ With --secured, brokers use mutual TLS, and clients use TLS, SCRAM and ACLs. A u
 restart. The test then also fails if a broker misses one of them, accepts a wrong password, or ignores the ACLs.
 
 The previous release is built in target/upgrade, unless PREVIOUS_TIDELOG names its binary.
-SMOKE_KEEP=1 keeps the logs and the data.
+E2E_KEEP=1 keeps the logs and the data.
 """
 
 import argparse

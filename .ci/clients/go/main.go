@@ -1,5 +1,5 @@
-// Clients in Go, as further.py asks them: `clients NAME ADDRESS`; as groups.py has them follow a topic: `clients NAME ADDRESS follow
-// TOPIC GROUP`. `clients frames` is for frames.py, and `clients transactions` for transactions.py.
+// The clients in Go for node/e2e: `clients NAME ADDRESS` for clients/test_libraries.py, `clients NAME ADDRESS follow
+// TOPIC GROUP` for clients/test_groups.py, and `clients frames` and `clients transactions` for the folders of those names.
 // `clients secure` is for security.py, `clients queue` for node/e2e/queues, and `clients member` for node/e2e/consumer_protocol.
 package main
 
@@ -30,7 +30,7 @@ type about struct {
 	Idempotent bool     `json:"idempotent"`
 }
 
-// What further.py may ask. Of `offset`, `at` is a time, or one of the two below.
+// The commands of test_libraries.py. Of `offset`, `at` is a time, or one of the two below.
 type client interface {
 	about() about
 	create(topic string, partitions int, configs map[string]string) error

@@ -1,4 +1,4 @@
-// kafkajs, as further.py asks it, and as groups.py has it follow a topic.
+// Runs kafkajs for test_libraries.py and test_groups.py of node/e2e/clients.
 "use strict";
 const readline = require("node:readline");
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");

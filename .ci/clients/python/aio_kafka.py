@@ -1,4 +1,4 @@
-"""aiokafka, as `further.py` asks it."""
+"""Runs aiokafka for test_libraries.py and test_groups.py of node/e2e/clients."""
 
 import asyncio
 import sys

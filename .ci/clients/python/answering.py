@@ -1,4 +1,4 @@
-"""The loop of a client program: `further.py` says what it is asked, `groups.py` what a member of a group does."""
+"""The loop of a client program. test_libraries.py and test_groups.py of node/e2e/clients describe the commands."""
 
 import json
 import select

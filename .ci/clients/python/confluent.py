@@ -1,4 +1,4 @@
-"""confluent-kafka as a member of a group, as `groups.py` starts it: `ADDRESS follow TOPIC GROUP [SETTING=VALUE...]`."""
+"""Runs confluent-kafka for node/e2e/clients/test_groups.py: `ADDRESS follow TOPIC GROUP [SETTING=VALUE...]`."""
 
 import sys
 

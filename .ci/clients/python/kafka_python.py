@@ -1,4 +1,4 @@
-"""kafka-python, as `further.py` asks it."""
+"""Runs kafka-python for test_libraries.py and test_groups.py of node/e2e/clients."""
 
 import sys
 

@@ -1,1 +1,1 @@
-"""Runs kcat, the Java client and the command line of tidelog against one broker that is killed."""
+"""Runs each tested client library, and the command line of tidelog, against brokers that are killed."""

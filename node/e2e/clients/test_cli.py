@@ -7,6 +7,8 @@ import subprocess
 import pytest
 from harness import Broker, Program, attempt, wait_until
 
+pytestmark = pytest.mark.quick
+
 LINES = [f"{number} of three thousand\n" for number in range(1, 3001)]
 EVERYTHING = ("--from-beginning", "--exit-at-end")
 

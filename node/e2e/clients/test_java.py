@@ -1,13 +1,19 @@
 """Runs the checks of .ci/clients/java/src, and kills the broker between the runs and during one."""
 
 import time
+from collections.abc import Callable
 from pathlib import Path
 
-from harness import Broker, Program, jars, java, need, wait_until
+import pytest
+from harness import Broker, Program, jars, wait_until
+
+from .programs import java_program
+
+pytestmark = pytest.mark.quick
 
 
 def start(node: Broker, *parts: object) -> Program:
-    program = Program(*java(Path(need("need_java", variable="classes")), jars("pom.xml")), "Smoke", node.address, *parts)
+    program = Program(*java_program("Smoke"), node.address, *parts)
     program.start()
     return program
 
@@ -18,8 +24,11 @@ def finish(program: Program) -> None:
     assert status == 0 and "ok: " in program.log()
 
 
-def test_records_survive_a_kill_and_keys_get_the_partitions_that_tidelog_chooses(node: Broker, tmp_path: Path) -> None:
-    print("version:", next(jars("pom.xml").glob("kafka-clients-*.jar")).stem.removeprefix("kafka-clients-"))
+def test_records_survive_a_kill_and_keys_get_the_partitions_that_tidelog_chooses(
+    node: Broker, tmp_path: Path, report_version: Callable[..., None]
+) -> None:
+    jar = next(jars("pom.xml").glob("kafka-clients-*.jar"))
+    report_version("kafka-clients", "Java", jar.stem.removeprefix("kafka-clients-"))
     finish(start(node, "admin", "write", "keys", tmp_path / "keys"))
     node.kill_and_restart()
     finish(start(node, "read", "follow", "refused"))

@@ -3,19 +3,23 @@
 import os
 import re
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from harness import TIMEOUT, Broker, attempt, need, run
+
+pytestmark = pytest.mark.quick
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 LINES = [f"key-{n % 97}:line {n} of many, with some text that a codec can work on\n" for n in range(1, 5001)]
 
 
 @pytest.fixture(scope="module", autouse=True)
-def install() -> None:
+def install(report_version: Callable[..., None]) -> None:
     need("need_kcat")
-    print("version:", ", ".join(re.findall(r"Version (\S+) .*(librdkafka [\d.]+)", run("kcat", "-V"))[0]))
+    version, library = re.findall(r"Version (\S+) .*(librdkafka [\d.]+)", run("kcat", "-V"))[0]
+    report_version("kcat", "C", f"{version} ({library})")
 
 
 def kcat(node: Broker, *arguments: object, stdin: str = "") -> str:

@@ -5,6 +5,7 @@ import re
 import subprocess
 from typing import Any
 
+import pytest
 from confluent_kafka import Consumer
 from harness import TIMEOUT, Broker, attempt, http_request, jars, java, wait_until
 
@@ -85,6 +86,7 @@ def test_kafkas_tools_operate_both_types() -> None:
         node.assert_healthy()
 
 
+@pytest.mark.quick
 def test_tidelogs_tools_operate_both_types() -> None:
     with Broker(settings={"offsets.topic.num.partitions": 1}) as node:
         node.create_topic("jobs")

@@ -1,7 +1,7 @@
 """Runs commands and servers on loopback.
 
 A child gets default signal handling, and none of the caller's TIDELOG_*, KAFKA_* and proxy variables. Every wait has a
-deadline. Servers are killed and their directories removed at exit; SMOKE_KEEP=1 keeps the directories.
+deadline. Servers are killed and their directories removed at exit; E2E_KEEP=1 keeps the directories.
 """
 
 import atexit
@@ -25,7 +25,7 @@ from typing import Any, ClassVar, Self
 #: How long any one step may take, in seconds. It is generous because CI shares its cores.
 TIMEOUT = 120
 START_TIMEOUT = 600
-KEEP_DIRECTORIES = os.environ.get("SMOKE_KEEP") == "1"
+KEEP_DIRECTORIES = os.environ.get("E2E_KEEP") == "1"
 
 Settings = Mapping[str, object]
 
@@ -176,13 +176,13 @@ class Server:
             return probe.connect_ex(("127.0.0.1", self.port)) == 0
 
     def spawn(self, **streams: Any) -> subprocess.Popen[bytes]:
-        """Starts the process without waiting for it. `streams` replace Popen's `stdin` and `stdout`."""
+        """Starts the process without waiting for it. `streams` replace Popen's `stdin`, `stdout` and `bufsize`."""
         self.log_start = self.log_path.stat().st_size
         with self.log_path.open("ab") as log:
             self.process = subprocess.Popen(
                 [str(part) for part in self.command()],
-                cwd=self.working_directory, env=self.environment, user=self.user, bufsize=0, stderr=log,
-                **{"stdin": subprocess.DEVNULL, "stdout": log, **streams},
+                cwd=self.working_directory, env=self.environment, user=self.user, stderr=log,
+                **{"stdin": subprocess.DEVNULL, "stdout": log, "bufsize": 0, **streams},
             )
         Server.started.append(self)
         atexit.register(self.kill)
@@ -207,10 +207,10 @@ class Server:
         assert self.process is not None, f"{self} was not started"
         self.process.send_signal(number)
 
-    def wait(self) -> int:
+    def wait(self, timeout: float = TIMEOUT) -> int:
         """Waits for the process to exit, and returns its status."""
         assert self.process is not None, f"{self} was not started"
-        status = self.process.wait(TIMEOUT)
+        status = self.process.wait(timeout)
         while self in Server.started:
             Server.started.remove(self)
         return status
@@ -315,11 +315,11 @@ def start_all(servers: Sequence[Server]) -> None:
         server.wait_until_ready()
 
 
-def stop_all(servers: Sequence[Server], expected_status: int = 0) -> None:
+def stop_all(servers: Sequence[Server], expected_status: int = 0, timeout: float = TIMEOUT) -> None:
     for server in servers:
         server.send_signal(signal.SIGTERM)
     for server in servers:
-        status = server.wait()
+        status = server.wait(timeout)
         assert status == expected_status, f"{server} exited with status {status}:\n{server.log_tail()}"
 
 

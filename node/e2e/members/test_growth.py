@@ -30,7 +30,9 @@ def is_balanced(node: Broker, size: int) -> bool:
     return len(held) == size and max(held.values()) - min(held.values()) <= 1 and has_grown and not moves(node)
 
 
-@pytest.mark.parametrize("case", ["small", "secured", "upgraded", "upgraded_from_0_2"])
+@pytest.mark.parametrize(
+    "case", [pytest.param("small", marks=pytest.mark.quick), "secured", "upgraded", "upgraded_from_0_2"]
+)
 def test_founder_leaves(case: str) -> None:
     """In the last two cases, a release creates the cluster. PREVIOUS_TIDELOG may name the previous one's binary."""
     size = 4 if case == "small" else 5

@@ -2,11 +2,13 @@
 
 import json
 
+import pytest
 from harness import Broker, Cluster, wait_until
 
 from .load import moves, replicas
 
 
+@pytest.mark.quick
 def test_replicas_of_a_dead_broker_are_rebuilt() -> None:
     settings = {"broker.session.timeout.ms": 2000, "tidelog.election.timeout.ms": 400}
     with Cluster(5, lambda: Broker(settings=settings)) as cluster:

@@ -8,12 +8,15 @@ import subprocess
 import threading
 import time
 
+from harness import need
+
 
 def encode(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
 def openssl(*arguments: str, data: str = "") -> bytes:
+    need("need_openssl")
     return subprocess.run(["openssl", *arguments], input=data.encode(), capture_output=True, check=True).stdout
 
 

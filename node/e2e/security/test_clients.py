@@ -28,7 +28,8 @@ from harness.observer import SILENT
 from .secure_broker import SecureNode, for_java, password
 
 LOGIN_FAILED = "authentication.?(failed|error)"
-NAMES = ["kcat", "librdkafka", "java", "kafka-python", "aiokafka", "franz-go", "sarama", "kafka-go", "kafkajs"]
+QUICK = [pytest.param(name, marks=pytest.mark.quick) for name in ("kcat", "librdkafka", "java")]
+NAMES = [*QUICK, "kafka-python", "aiokafka", "franz-go", "sarama", "kafka-go", "kafkajs"]
 
 every_client = pytest.mark.parametrize("client", NAMES, indirect=True)
 extended = pytest.mark.parametrize("client", ["librdkafka-extended", "java-extended"], indirect=True)

@@ -1,7 +1,10 @@
 """Sends bursts over a produce quota with librdkafka."""
 
+import pytest
 from confluent_kafka import Producer
 from harness import Broker, wait_until
+
+pytestmark = pytest.mark.quick
 
 PRODUCERS, RECORDS = 3, 400
 

@@ -251,7 +251,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.mark.parametrize(
     ("framework", "instances", "rounds"),
-    [(Streams, 1, 1), (Streams, 2, 6), (Connect, 1, 3), (Flink, 1, 3)],
+    [pytest.param(Streams, 1, 1, marks=pytest.mark.busy), (Streams, 2, 6), (Connect, 1, 3), (Flink, 1, 3)],
     ids=["streams", "streams-2", "connect", "flink"],
 )
 def test_output_is_exact(

@@ -121,7 +121,10 @@ class Fixture:
         self.first.request("commit")
 
 
-@pytest.fixture(scope="module", params=COMMANDS)
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(it, marks=[pytest.mark.busy] if it in ("java", "librdkafka") else []) for it in COMMANDS],
+)
 def library(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 

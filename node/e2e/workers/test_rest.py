@@ -11,7 +11,7 @@ import pytest
 from harness import TIMEOUT, Worker, run, start_all, stop_all
 from harness.observer import wait_for
 
-from .cluster import SAMPLE, Environment, await_state, await_tasks, running, variants
+from .cluster import SAMPLE, Environment, await_state, await_tasks, running
 from .files import Sink, Source, expect_lines
 
 PARALLEL_CONNECTORS = 150
@@ -133,7 +133,7 @@ def kafka_connect_py(worker: Worker, *arguments: str) -> str:
     return run(pathlib.Path(sys.executable).parent / "kc", "--url", f"http://{worker.address}", *arguments)
 
 
-@pytest.mark.parametrize("variant", variants("rest"))
+@pytest.mark.parametrize("variant", [pytest.param("rest", marks=pytest.mark.quick), "rest-on-kafka"])
 def test_any_worker_manages_connectors(variant: str) -> None:
     with running(variant) as environment:
         scenario = Scenario(environment)

@@ -8,7 +8,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** A member of a group, as groups.py starts it: {@code ADDRESS follow TOPIC GROUP [SETTING=VALUE...]}. */
+/** A member for node/e2e/clients/test_groups.py: {@code ADDRESS follow TOPIC GROUP [SETTING=VALUE...]}. */
 final class Follow {
     private Follow() {}
 

@@ -1,0 +1,1 @@
+"""Runs programs of Apache Kafka, unmodified, against three brokers."""

@@ -1,0 +1,1 @@
+"""Compares which damaged compressed batches the broker and the client libraries reject."""
