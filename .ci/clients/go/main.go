@@ -1,5 +1,5 @@
 // The clients in Go for node/e2e: `clients NAME ADDRESS` for clients/test_libraries.py, `clients NAME ADDRESS follow
-// TOPIC GROUP` for clients/test_groups.py, and `clients frames` and `clients transactions` for the folders of those names.
+// TOPIC GROUP` for clients/test_groups.py, and `clients frames` and `clients transactions` for those folders.
 // `clients secure` is for security.py, `clients queue` for node/e2e/queues, and `clients member` for node/e2e/consumer_protocol.
 package main
 

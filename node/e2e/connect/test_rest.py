@@ -139,7 +139,10 @@ def observe(program: Sequence[str]) -> tuple[list[object], list[dict[str, object
         worker.append("hi\n", "in.txt")
         for method, path, body, pause in CALLS:
             status, response = worker.request(method, path, body)
-            responses.append((method, path, status, None if response == "" else without_own_fields(response)))
+            if isinstance(response, str):
+                # Kafka declares no content type for some errors, and an empty response has none.
+                response = json.loads(response or "null")
+            responses.append((method, path, status, without_own_fields(response)))
             time.sleep(pause)
         return responses, [definitions(worker, plugin) for plugin in ("FileStreamSource", "FileStreamSink")]
 
