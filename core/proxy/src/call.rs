@@ -1,36 +1,19 @@
 //! Turns HTTP requests into calls.
 
-use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use tidelog_client::OffsetSpec;
+use tidelog_rest::service::{Request, Response};
 
 use crate::consumer::request::{self, Action, Options, check_name};
 use crate::format::Format;
 use crate::metadata::Query;
 use crate::produce::Batch;
-use crate::response::{Error, Response, code, quote};
+use crate::response::{Error, code, error_response, quote};
 use crate::settings::RECORDS_MAX;
 use crate::splitter::Splitter;
 
 /// The most records in one call of a stream.
 const STREAM_RECORDS_MAX: usize = 1_000;
-
-/// An HTTP request.
-#[derive(Clone, Debug, Default)]
-pub struct Request<'a> {
-    /// The method.
-    pub method: &'a str,
-    /// The path and the query.
-    pub target: &'a str,
-    /// The `Content-Type` header, or empty.
-    pub content_type: &'a str,
-    /// The `Accept` header, or empty.
-    pub accept: &'a str,
-    /// The URL under which the caller reaches this proxy, without a final slash.
-    pub origin: &'a str,
-    /// The body.
-    pub body: Bytes,
-}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Endpoint {
@@ -45,22 +28,23 @@ pub(crate) enum Endpoint {
 pub struct Call(pub(crate) Endpoint);
 
 impl Call {
-    /// Parses a request, or returns the response to an invalid one.
-    pub fn parse(request: &Request<'_>) -> Result<Self, Response> {
-        let segments = segments(request.target)?;
+    /// Parses a request, or returns the response to an invalid one. `origin` is the URL under which the caller reaches
+    /// this proxy, without a final slash.
+    pub fn parse(request: &Request, origin: &str) -> Result<Self, Response> {
+        let segments = segments(request.path())?;
         let path: Vec<&str> = segments.iter().map(String::as_str).collect();
-        if let Some(endpoint) = route(request, request.method, &path)? {
+        if let Some(endpoint) = route(request, origin, &request.method, &path)? {
             return Ok(Self(endpoint));
         }
-        let bodiless = Request { body: Bytes::new(), ..request.clone() };
+        let bodiless = Request::new(&request.method, &request.target, "");
         let is_known =
-            ["GET", "POST", "DELETE"].iter().any(|method| !matches!(route(&bodiless, method, &path), Ok(None)));
+            ["GET", "POST", "DELETE"].iter().any(|method| !matches!(route(&bodiless, origin, method, &path), Ok(None)));
         Err(match path.first() {
-            _ if is_known => Response::error(code::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed"),
+            _ if is_known => error_response(code::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed"),
             Some(&"v3") => {
-                Response::error(code::NOT_FOUND, "HTTP 404 Not Found: API v3 only lists clusters and produces.")
+                error_response(code::NOT_FOUND, "HTTP 404 Not Found: API v3 only lists clusters and produces.")
             }
-            _ => Response::error(code::NOT_FOUND, "HTTP 404 Not Found"),
+            _ => error_response(code::NOT_FOUND, "HTTP 404 Not Found"),
         })
     }
 
@@ -76,8 +60,7 @@ impl Call {
     }
 }
 
-fn segments(target: &str) -> Result<Vec<String>, Error> {
-    let path = target.split_once('?').map_or(target, |(path, _)| path);
+fn segments(path: &str) -> Result<Vec<String>, Error> {
     let decode = |segment| match percent_decode_str(segment).decode_utf8() {
         Ok(text) => Ok(text.into_owned()),
         Err(_) => Err(Error::new(code::BAD_REQUEST, "The path is not UTF-8.")),
@@ -90,11 +73,11 @@ fn segments(target: &str) -> Result<Vec<String>, Error> {
     Ok(segments)
 }
 
-fn route(request: &Request<'_>, method: &str, path: &[&str]) -> Result<Option<Endpoint>, Error> {
+fn route(request: &Request, origin: &str, method: &str, path: &[&str]) -> Result<Option<Endpoint>, Error> {
     let index = |text: &str| {
         text.parse().map_err(|_| Error::new(code::PARTITION_NOT_FOUND, format!("Partition {} not found.", quote(text))))
     };
-    let clusters_url = || format!("{}/v3/clusters", request.origin);
+    let clusters_url = || format!("{origin}/v3/clusters");
     let query = match (if method == "HEAD" { "GET" } else { method }, path) {
         ("GET" | "POST", []) => Query::Root,
         ("GET", ["brokers"]) => Query::Brokers,
@@ -126,7 +109,7 @@ fn route(request: &Request<'_>, method: &str, path: &[&str]) -> Result<Option<En
             return Ok(Some(Endpoint::CreateInstance {
                 group: (*group).to_owned(),
                 options,
-                origin: request.origin.to_owned(),
+                origin: origin.to_owned(),
             }));
         }
         (_, ["consumers", group, "instances", name, rest @ ..]) => {
@@ -138,19 +121,20 @@ fn route(request: &Request<'_>, method: &str, path: &[&str]) -> Result<Option<En
     Ok(Some(Endpoint::Query(query)))
 }
 
-fn produce(request: &Request<'_>, topic: &str, partition: Option<i32>) -> Result<Endpoint, Error> {
-    let Some(format) = Format::from_media_type(request.content_type) else {
+fn produce(request: &Request, topic: &str, partition: Option<i32>) -> Result<Endpoint, Error> {
+    let content_type = request.header("content-type");
+    let Some(format) = Format::from_media_type(&content_type) else {
         let message = format!(
             "HTTP 415 Unsupported Media Type {}: use application/vnd.kafka.FORMAT.v2+json, where FORMAT is json, \
              binary, avro, protobuf or jsonschema.",
-            quote(request.content_type)
+            quote(&content_type)
         );
         return Err(Error::new(code::UNSUPPORTED_TYPE, message));
     };
     Batch::v2(topic, partition, format, &request.body).map(Endpoint::Produce)
 }
 
-fn action(request: &Request<'_>, method: &str, path: &[&str]) -> Result<Option<Action>, Error> {
+fn action(request: &Request, method: &str, path: &[&str]) -> Result<Option<Action>, Error> {
     let body = &request.body;
     Ok(Some(match (method, path) {
         ("DELETE", []) => Action::Delete,
@@ -162,7 +146,7 @@ fn action(request: &Request<'_>, method: &str, path: &[&str]) -> Result<Option<A
         ("POST", ["positions"]) => request::seek(body)?,
         ("POST", ["positions", "beginning"]) => request::seek_to(body, OffsetSpec::Earliest)?,
         ("POST", ["positions", "end"]) => request::seek_to(body, OffsetSpec::Latest)?,
-        ("GET", ["records"]) => request::fetch(request.target.split_once('?').unwrap_or_default().1, request.accept)?,
+        ("GET", ["records"]) => request::fetch(request.query(), &request.header("accept"))?,
         ("POST", ["offsets"]) => request::commit(body)?,
         ("GET", ["offsets"]) => Action::GetOffsets(request::queried_partitions(body)?),
         _ => return Ok(None),
@@ -186,8 +170,8 @@ pub struct RecordStream {
 
 impl RecordStream {
     /// Returns a stream if the request is one that may have an endless body.
-    pub fn open(method: &str, target: &str) -> Option<Self> {
-        let segments = if method == "POST" { segments(target).ok()? } else { return None };
+    pub fn open(method: &str, path: &str) -> Option<Self> {
+        let segments = if method == "POST" { segments(path).ok()? } else { return None };
         match segments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             ["v3", "clusters", cluster_id, "topics", topic, "records"] => {
                 Some(Self::new(cluster_id, topic, STREAM_RECORDS_MAX))

@@ -3,9 +3,10 @@
 use std::task::Poll;
 
 use tidelog_protocol::time::{Instant, Now};
+use tidelog_rest::service::Response;
 
 use crate::effect::{Effect, Status};
-use crate::response::{Error, Response};
+use crate::response::Error;
 use crate::schemas::Schemas;
 use crate::settings::Settings;
 

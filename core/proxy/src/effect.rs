@@ -2,23 +2,23 @@
 
 use tidelog_client as client;
 use tidelog_protocol::time::Instant;
+use tidelog_rest::service::Response;
 use tidelog_schemas::client as registry;
-
-use crate::response::Response;
 
 /// Work for the host.
 #[derive(Debug)]
 pub enum Effect {
     /// Replaces the time of the next [`Input::Wake`](crate::Input::Wake).
     WakeAt(Instant),
-    /// An operation on a connection to a broker. A new connection must use this [login](crate::Caller::login).
+    /// An operation on a connection to a broker. A new connection must use this
+    /// [login](tidelog_rest::service::Caller::login).
     Net(u64, client::Effect),
     /// A request to the schema registry. The host must return an [`Input::Registry`](crate::Input::Registry) in bounded
     /// time.
     Registry {
         /// Identifies the request.
         id: u64,
-        /// The [login](crate::Caller::login) of the caller who needs the result.
+        /// The [login](tidelog_rest::service::Caller::login) of the caller who needs the result.
         login: u64,
         /// The request.
         request: registry::Request,

@@ -32,8 +32,8 @@ mod session;
 mod settings;
 mod splitter;
 
-pub use call::{Call, RecordStream, Request};
+pub use call::{Call, RecordStream};
 pub use effect::{Effect, Status};
-pub use proxy::{Caller, Input, Proxy};
-pub use response::Response;
+pub use proxy::{Input, Proxy};
+pub use response::error_response;
 pub use settings::{BODY_BYTES_MAX, Settings};

@@ -5,10 +5,11 @@ use std::task::{Poll, ready};
 use serde_json::{Map, Value as Json, json};
 use tidelog_client::call::{self, Cluster, ListedOffset, Output as _};
 use tidelog_client::{ErrorCode, Failure, OffsetSpec, Partition, Topic};
+use tidelog_rest::service::Response;
 
 use crate::context::Context;
 use crate::kafka::{Kafka, Slot};
-use crate::response::{Error, Response, V3_TYPE, code, quote};
+use crate::response::{Error, code, quote, v2_json};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
@@ -38,7 +39,7 @@ impl Lookup {
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>, kafka: &mut Kafka) -> Poll<Result<Response, Error>> {
         let Self { query, cluster, slot } = self;
         let topics = match &*query {
-            Query::Root => return Poll::Ready(Ok(Response::json(Map::new()))),
+            Query::Root => return Poll::Ready(Ok(v2_json(Map::new()))),
             Query::Topics => None,
             Query::Brokers | Query::Clusters(..) => Some(Vec::new()),
             Query::Topic(name) | Query::Partitions(name) | Query::Partition(name, _) | Query::Offsets(name, _) => {
@@ -78,7 +79,7 @@ impl Lookup {
                 offsets.into()
             }
         };
-        Poll::Ready(Ok(Response::json(body)))
+        Poll::Ready(Ok(v2_json(body)))
     }
 }
 
@@ -148,5 +149,5 @@ fn clusters(cluster: &Cluster, list_url: &str, requested: Option<&str>) -> Resul
         Some(requested) => check_cluster_id(requested, id).map(|()| one)?,
         None => json!({ "kind": "KafkaClusterList", "metadata": { "self": list_url, "next": null }, "data": [one] }),
     };
-    Ok(Response::new(V3_TYPE, body.to_string()))
+    Ok(Response::json(body))
 }

@@ -8,6 +8,7 @@ use tidelog_client::link::CONN_IDS;
 use tidelog_protocol::mutants::Mutant;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Instant, Now};
+use tidelog_rest::service::Caller;
 use tidelog_schemas::client::{self as registry, encoded};
 
 use crate::call::{Call, Endpoint};
@@ -15,19 +16,10 @@ use crate::consumer::Instance;
 use crate::consumer::request::Options;
 use crate::context::Context;
 use crate::effect::{Effect, Status};
-use crate::response::{Error, Response, code, quote};
+use crate::response::{Error, code, quote, v2_json};
 use crate::schemas::Schemas;
 use crate::session::Session;
 use crate::settings::Settings;
-
-/// The sender of a request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Caller {
-    /// The owner of the consumer instances that the caller creates and finds.
-    pub user: String,
-    /// A number that the host chooses for the caller's credentials. Callers with one number share connections.
-    pub login: u64,
-}
 
 /// An event for the proxy.
 #[derive(Debug)]
@@ -141,7 +133,7 @@ impl Workers {
             Endpoint::CreateInstance { group, options, origin } => {
                 self.create_instance(cx, &caller, group, options).map(|(number, name)| {
                     let base_uri = format!("{origin}/consumers/{}/instances/{}", encoded(group), encoded(&name));
-                    cx.respond(id, Ok(Response::json(json!({ "instance_id": name, "base_uri": base_uri }))));
+                    cx.respond(id, Ok(v2_json(json!({ "instance_id": name, "base_uri": base_uri }))));
                     number
                 })
             }

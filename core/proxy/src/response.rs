@@ -4,40 +4,20 @@ use std::fmt::Display;
 
 use serde_json::{Value as Json, json};
 use tidelog_client::{ErrorCode, Failure};
+use tidelog_rest::service::{Response, status_of};
 
 pub(crate) const V2_TYPE: &str = "application/vnd.kafka.v2+json";
-pub(crate) const V3_TYPE: &str = "application/json";
 /// The most characters of the caller's text that a message quotes.
 const QUOTED_CHARS_MAX: usize = 100;
 
-/// An HTTP response.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Response {
-    /// The HTTP status.
-    pub status: u16,
-    /// The media type of the body.
-    pub content_type: &'static str,
-    /// JSON, or nothing with status 204.
-    pub body: String,
+/// Creates a response of API v2.
+pub(crate) fn v2_json(body: impl Into<Json>) -> Response {
+    Response::json(body).with_type(V2_TYPE)
 }
 
-impl Response {
-    pub(crate) fn new(content_type: &'static str, body: String) -> Self {
-        Self { status: 200, content_type, body }
-    }
-
-    pub(crate) fn json(body: impl Into<Json>) -> Self {
-        Self::new(V2_TYPE, body.into().to_string())
-    }
-
-    pub(crate) fn empty() -> Self {
-        Self { status: 204, content_type: V2_TYPE, body: String::new() }
-    }
-
-    /// Creates an error. The first three digits of `code` are the HTTP status.
-    pub fn error(code: u32, message: impl Display) -> Self {
-        Error::new(code, message).into()
-    }
+/// Creates an error. The first three digits of `code` are the HTTP status.
+pub fn error_response(code: u32, message: impl Display) -> Response {
+    Response::error(code, message).with_type(V2_TYPE)
 }
 
 pub(crate) mod code {
@@ -94,7 +74,7 @@ impl Error {
     }
 
     pub(crate) fn status(&self) -> u16 {
-        (if self.code < 1_000 { self.code } else { self.code / 100 }) as u16
+        status_of(self.code)
     }
 
     pub(crate) fn to_json(&self) -> Json {
@@ -104,7 +84,7 @@ impl Error {
 
 impl From<Error> for Response {
     fn from(error: Error) -> Self {
-        Self { status: error.status(), content_type: V2_TYPE, body: error.to_json().to_string() }
+        error_response(error.code, error.message)
     }
 }
 

@@ -2,28 +2,17 @@
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value as Json;
+use tidelog_rest::service::{Request, Response};
 use tidelog_schemas::limits::SCHEMA_BYTES_MAX;
 
-use crate::response::{Outcome, Response, code};
+use crate::response::{Outcome, code};
 use crate::subject::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
 
 /// The size of a request's body. Escapes make a schema larger than its text.
 pub const BODY_BYTES_MAX: usize = 2 * SCHEMA_BYTES_MAX;
 const SUBJECT_BYTES_MAX: usize = 4_096;
-
-/// The parts of an HTTP request that the registry reads.
-#[derive(Clone, Copy, Debug)]
-pub struct Request<'a> {
-    /// The method, such as `GET`.
-    pub method: &'a str,
-    /// The path and the query, as they were sent.
-    pub target: &'a str,
-    /// The body.
-    pub body: &'a [u8],
-    /// Whether the header `Confluent-Accept-Unknown-Properties` is `true`. Only then do responses have the members that
-    /// older clients do not know, such as `guid`.
-    pub accepts_new_members: bool,
-}
+/// Only if this header is `true` do responses have the members that older clients do not know, such as `guid`.
+pub const NEW_MEMBERS_HEADER: &str = "confluent-accept-unknown-properties";
 
 /// The permission that a caller needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,15 +93,15 @@ pub struct Call {
 
 impl Call {
     /// Parses a request, or returns the response to an invalid one.
-    pub fn parse(request: &Request<'_>) -> Result<Self, Response> {
-        let (path, query) = request.target.split_once('?').unwrap_or((request.target, ""));
-        let segments = path.split('/').filter(|it| !it.is_empty()).map(decode).collect::<Outcome<Vec<_>>>()?;
+    pub fn parse(request: &Request) -> Result<Self, Response> {
+        let segments =
+            request.path().split('/').filter(|it| !it.is_empty()).map(decode).collect::<Outcome<Vec<_>>>()?;
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         let (context, segments) = match &segments[..] {
             ["contexts", context, rest @ ..] if !rest.is_empty() => (Some(context_name(context)), rest),
             all => (None, all),
         };
-        let method = if request.method == "HEAD" { "GET" } else { request.method };
+        let method = if request.method == "HEAD" { "GET" } else { request.method.as_str() };
         let Some((endpoint, subject)) = route(method, segments)? else {
             let is_known = ["GET", "POST", "PUT", "DELETE"].iter().any(|it| !matches!(route(it, segments), Ok(None)));
             let (code, text) = if is_known { (405, "Method Not Allowed") } else { (404, "Not Found") };
@@ -122,7 +111,7 @@ impl Call {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             Ok((decode(name)?, decode(&value.replace('+', " "))?))
         };
-        let query: Vec<(String, String)> = query.split('&').map(pair).collect::<Outcome<_>>()?;
+        let query: Vec<(String, String)> = request.query().split('&').map(pair).collect::<Outcome<_>>()?;
         let in_query = query.iter().find(|(name, _)| name == "subject").map(|(_, value)| value.as_str());
         let subject = match endpoint {
             Endpoint::DeleteContext => subject::join(&context_name(subject), ""),
@@ -131,8 +120,8 @@ impl Call {
             }
             _ => subject::qualify(subject, context.as_deref().unwrap_or(DEFAULT_CONTEXT)),
         };
-        let body = if matches!(method, "POST" | "PUT") { parse_body(request.body)? } else { Json::Null };
-        let accepts_new_members = request.accepts_new_members;
+        let body = if matches!(method, "POST" | "PUT") { parse_body(&request.body)? } else { Json::Null };
+        let accepts_new_members = request.header(NEW_MEMBERS_HEADER).eq_ignore_ascii_case("true");
         let call = Self { endpoint, subject, context, query, body, accepts_new_members, may_add: true };
         call.validate_subject()?;
         call.validate_query()?;

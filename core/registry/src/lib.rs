@@ -32,7 +32,7 @@ mod state;
 mod subject;
 mod work;
 
-pub use call::{BODY_BYTES_MAX, Call, Change, Request, Right};
+pub use call::{BODY_BYTES_MAX, Call, Change, NEW_MEMBERS_HEADER, Right};
 pub use jobs::{FinishedJob, Job};
 pub use registry::{DEFAULT_TOPIC, Effect, Input, Registry, Settings, Status};
-pub use response::{CONTENT_TYPE, Response};
+pub use response::CONTENT_TYPE;

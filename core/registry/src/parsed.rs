@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidelog_rest::service::Response;
 use tidelog_schemas::{Dependency, Reference, Schema, SchemaError, SchemaType, references};
 
 use crate::record::Version;
-use crate::response::{Outcome, Response, code, invalid_schema};
+use crate::response::{Outcome, code, invalid_schema};
 use crate::state::State;
 
 /// The size of the texts in the cache. A parsed schema takes several times as much memory.

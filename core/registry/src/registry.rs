@@ -12,13 +12,14 @@ use tidelog_client::{self as client, IsolationLevel};
 use tidelog_protocol::mutants::Mutant;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_rest::service::Response;
 use tidelog_schemas::Level;
 
 use crate::api::{self, Context, Decision};
 use crate::call::Call;
 use crate::jobs::{FinishedJob, Job, Jobs, Pending};
 use crate::replay::Replay;
-use crate::response::{Response, code};
+use crate::response::{code, has_code};
 use crate::state::State;
 use crate::work::{Tasks, Work};
 
@@ -335,7 +336,7 @@ impl Registry {
             Err(tasks) => return self.jobs.add(request, tasks),
         };
         // `tidelog schema copy` rescues the state in memory, and must learn which subjects have no settings.
-        let is_unset = || response.has_code(code::CONFIG_NOT_FOUND) || response.has_code(code::MODE_NOT_FOUND);
+        let is_unset = || has_code(&response, code::CONFIG_NOT_FOUND) || has_code(&response, code::MODE_NOT_FOUND);
         let is_missing = || response.status == 404 && !is_unset();
         let is_unsure = self.is_stopped() && (is_missing() || !self.status.is_loaded);
         match &self.read_only {

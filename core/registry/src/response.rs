@@ -1,47 +1,28 @@
-//! Responses, and Confluent's error codes.
+//! Errors, with Confluent's codes.
 
 use std::fmt::Display;
 
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
+use tidelog_rest::service::Response;
 
-/// The media type of every response.
+/// The usual media type of a response. The host replaces [that of the registry](Response::content_type) with the one
+/// that the caller accepts.
 pub const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
-/// An HTTP response.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Response {
-    /// The HTTP status.
-    pub status: u16,
-    /// JSON, or the text of a schema.
-    pub body: String,
+/// Adds a member to an error.
+pub(crate) fn with_member(error: Response, name: &str, value: impl Into<Json>) -> Response {
+    let mut body: Json = serde_json::from_str(&error.body).unwrap_or_default();
+    body[name] = value.into();
+    Response { body: body.to_string(), ..error }
 }
 
-impl Response {
-    pub(crate) fn json(body: impl Into<Json>) -> Self {
-        Self { status: 200, body: body.into().to_string() }
-    }
+pub(crate) fn message_of(error: &Response) -> String {
+    let body: Json = serde_json::from_str(&error.body).unwrap_or_default();
+    body["message"].as_str().unwrap_or_default().to_owned()
+}
 
-    /// Creates an error. The first three digits of `code` are the HTTP status.
-    pub fn error(code: u32, message: impl Display) -> Self {
-        let status = if code < 1_000 { code } else { code / 100 };
-        Self { status: status as u16, body: json!({ "error_code": code, "message": message.to_string() }).to_string() }
-    }
-
-    /// Adds a member to an error.
-    pub(crate) fn with(self, name: &str, value: impl Into<Json>) -> Self {
-        let mut body: Json = serde_json::from_str(&self.body).unwrap_or_default();
-        body[name] = value.into();
-        Self { body: body.to_string(), ..self }
-    }
-
-    pub(crate) fn message(&self) -> String {
-        let body: Json = serde_json::from_str(&self.body).unwrap_or_default();
-        body["message"].as_str().unwrap_or_default().to_owned()
-    }
-
-    pub(crate) fn has_code(&self, code: u32) -> bool {
-        serde_json::from_str::<Json>(&self.body).is_ok_and(|body| body["error_code"] == code)
-    }
+pub(crate) fn has_code(response: &Response, code: u32) -> bool {
+    serde_json::from_str::<Json>(&response.body).is_ok_and(|body| body["error_code"] == code)
 }
 
 /// The result of a handler.

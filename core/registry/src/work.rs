@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use tidelog_rest::service::Response;
 use tidelog_schemas::{Guid, Model, Schema};
 
 use crate::parsed::{Parser, Source};
 use crate::record::Fingerprints;
-use crate::response::{Outcome, Response, invalid_schema};
+use crate::response::{Outcome, invalid_schema};
 
 /// A way to print a schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -68,7 +69,7 @@ pub(crate) struct Work {
 }
 
 fn unfinished() -> Response {
-    Response { status: 503, body: String::new() }
+    Response::new(503, "")
 }
 
 fn get<K: Ord, V: Clone + Send + Sync + 'static>(

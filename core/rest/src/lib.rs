@@ -1,4 +1,8 @@
 //! The HTTP requests that state machines make, and the interface of the client that their hosts provide.
+//!
+//! The requests that they receive are in [`service`].
+
+pub mod service;
 
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

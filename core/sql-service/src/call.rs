@@ -2,37 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
+use tidelog_rest::service::{JSON, Request, Response};
 
-use crate::response::{Error, JSON, Response, Result, code, excerpt};
+use crate::response::{Error, Result, code, excerpt};
 
-/// The parts of an HTTP request that the service needs.
-#[derive(Clone, Debug, Default)]
-pub struct Request<'a> {
-    /// The method, in upper case.
-    pub method: &'a str,
-    /// The path, with its query string.
-    pub target: &'a str,
-    /// The `Accept` header.
-    pub accept: &'a str,
-    /// The body, unless it [is streamed](Self::has_streamed_body).
-    pub body: Bytes,
-}
-
-impl Request<'_> {
-    /// Returns whether the service reads the body itself, with [`Effect::Read`](crate::Effect::Read).
-    pub fn has_streamed_body(&self) -> bool {
-        self.path() == "inserts-stream"
-    }
-
-    fn path(&self) -> &str {
-        self.target.split('?').next().unwrap_or_default().trim_matches('/')
-    }
-}
+const INSERTS_PATH: &str = "inserts-stream";
 
 /// A valid request.
 #[derive(Clone, Debug)]
@@ -136,18 +114,25 @@ struct Termination {
 }
 
 impl Call {
+    /// Returns whether the service reads the body of a request for this path itself, with
+    /// [`Effect::Read`](crate::Effect::Read).
+    pub fn has_streamed_body(path: &str) -> bool {
+        path.trim_matches('/') == INSERTS_PATH
+    }
+
     /// Returns the call, or the response to an invalid request.
-    pub fn parse(request: &Request<'_>) -> Result<Self, Response> {
+    pub fn parse(request: &Request) -> Result<Self, Response> {
         endpoint(request).map(Self).map_err(Response::from)
     }
 }
 
-fn endpoint(request: &Request<'_>) -> Result<Endpoint> {
+fn endpoint(request: &Request) -> Result<Endpoint> {
     use Format::{Array, Delimited, Events, Messages};
-    let Request { method, accept, body, .. } = request;
-    let path = percent_decode_str(request.path()).decode_utf8_lossy();
-    let require = |expected: &str| match *method {
-        _ if *method == expected => Ok(()),
+    let Request { method, body, .. } = request;
+    let accept = &request.header("accept");
+    let path = percent_decode_str(request.path().trim_matches('/')).decode_utf8_lossy();
+    let require = |expected: &str| match method.as_str() {
+        _ if method == expected => Ok(()),
         "HEAD" if expected == "GET" => Ok(()),
         _ => Err(Error::new(code::METHOD_NOT_ALLOWED, format!("/{} needs the method {expected}", excerpt(&path)))),
     };
@@ -158,7 +143,7 @@ fn endpoint(request: &Request<'_>) -> Result<Endpoint> {
         ("ksql", _) => post(parse_json(body).map(Endpoint::Statements)),
         ("query", _) => post(query(&[Messages, Delimited, Events])),
         ("query-stream", _) => post(query(&[Delimited, Array, Messages, Events])),
-        ("inserts-stream", _) => post(Format::choose(accept, &[Delimited, Array]).map(Endpoint::Inserts)),
+        (INSERTS_PATH, _) => post(Format::choose(accept, &[Delimited, Array]).map(Endpoint::Inserts)),
         ("close-query", _) => {
             post(parse_json(body).map(|it: CloseQuery| Endpoint::Lookup(Lookup::CloseQuery(it.query_id))))
         }

@@ -14,6 +14,7 @@ use tidelog_client::link::Link;
 use tidelog_client::{Config, Failure, Operation};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_rest::service::{Caller, Response, SERVER_LOGIN};
 use tidelog_schemas::client as registry;
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::plan::Plan;
@@ -23,9 +24,9 @@ use crate::buffers::Buffers;
 use crate::catalog_view::CatalogView;
 use crate::clients::{Batch, Clients, Results};
 use crate::copies::Copies;
-use crate::effect::{Audit, Caller, Effect, HttpRequest, SERVER_LOGIN, Status};
+use crate::effect::{Audit, Effect, HttpRequest, Status};
 use crate::lag::Measurement;
-use crate::response::{Error, Response, Result};
+use crate::response::{Error, Result};
 use crate::settings::{Settings, Stores};
 
 /// How long a request waits for the current catalog.

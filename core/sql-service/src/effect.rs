@@ -4,21 +4,8 @@ use bytes::Bytes;
 use tidelog_client as client;
 use tidelog_connect::shared::SharedRequest;
 use tidelog_protocol::time::Instant;
+use tidelog_rest::service::Response;
 use tidelog_schemas::client as registry;
-
-use crate::response::Response;
-
-/// The [login](Caller::login) of the server itself.
-pub const SERVER_LOGIN: u64 = 0;
-
-/// The sender of a request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Caller {
-    /// The owner of the push queries that the caller starts, lists and ends.
-    pub user: String,
-    /// A number that the host chooses for the caller's credentials. Callers with one number share connections.
-    pub login: u64,
-}
 
 /// Work for the host. Where a variant starts with the number of a request, it is that of its
 /// [`Input::Request`](crate::Input::Request).
@@ -26,7 +13,8 @@ pub struct Caller {
 pub enum Effect {
     /// Replaces the time of the next [`Input::Wake`](crate::Input::Wake).
     WakeAt(Instant),
-    /// An operation on a connection to a broker. A new connection must use this [login](Caller::login).
+    /// An operation on a connection to a broker. A new connection must use this
+    /// [login](tidelog_rest::service::Caller::login).
     Net(u64, client::Effect),
     /// A request to the Connect worker of this server, and the id for its [`Input::Worker`](crate::Input::Worker).
     Worker(u64, SharedRequest),

@@ -5,14 +5,14 @@ use std::task::{Poll, ready};
 use serde_json::{Map, Value as Json, json};
 use tidelog_client::Input;
 use tidelog_client::call::{self, Cluster, Output as _};
+use tidelog_rest::service::{Response, SERVER_LOGIN};
 use tidelog_sql::Session;
 
 use crate::call::Lookup;
 use crate::context::Context;
-use crate::effect::SERVER_LOGIN;
 use crate::job::Job;
 use crate::queries;
-use crate::response::{Error, Response, Result, code, excerpt};
+use crate::response::{Error, Result, code, excerpt};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -52,7 +52,7 @@ fn respond(lookup: &Lookup, cx: &mut Context<'_>) -> Poll<Result<Response>> {
             return Poll::Ready(Err(Error::bad_request(format!("You have no query {} on this server", excerpt(id)))));
         }
     };
-    Poll::Ready(Ok(Response::json(&body)))
+    Poll::Ready(Ok(Response::json(body)))
 }
 
 pub(crate) fn cluster_id(cx: &mut Context<'_>) -> Poll<Result<String>> {

@@ -6,12 +6,12 @@ use std::task::{Poll, ready};
 use tidelog_client::call::Output as _;
 use tidelog_client::{Input, Offset, Operation};
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_rest::service::SERVER_LOGIN;
 use tidelog_sql::catalog::Query;
 use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
 
 use crate::access::{self, Offsets, Topics};
 use crate::context::Context;
-use crate::effect::SERVER_LOGIN;
 use crate::job::Job;
 
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -43,8 +43,8 @@ mod settings;
 mod statements;
 
 pub use buffers::SMALL_BUFFER_BYTES;
-pub use call::{Call, Request};
-pub use effect::{Audit, Caller, Effect, HttpRequest, HttpTarget, SERVER_LOGIN, Status};
-pub use response::Response;
+pub use call::Call;
+pub use effect::{Audit, Effect, HttpRequest, HttpTarget, Status};
+pub use response::error_response;
 pub use service::{Input, Service};
 pub use settings::{BODY_BYTES_MAX, MemoryStores, Settings, Stores};

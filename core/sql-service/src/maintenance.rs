@@ -6,11 +6,11 @@ use std::task::{Poll, ready};
 
 use tidelog_client::{Input, Operation, Outcome};
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_rest::service::SERVER_LOGIN;
 use tidelog_sql_connect::Cleanup;
 
 use crate::clients::Batch;
 use crate::context::Context;
-use crate::effect::SERVER_LOGIN;
 use crate::flink::Sweeper;
 use crate::job::Job;
 

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use tidelog_client::{Input, OffsetSpec, Operation};
+use tidelog_rest::service::SERVER_LOGIN;
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::ErrorRecord;
 use tidelog_sql::syntax::Statement;
 
 use crate::clients::Batch;
 use crate::context::Context;
-use crate::effect::{Effect, SERVER_LOGIN};
+use crate::effect::Effect;
 use crate::job::Job;
 
 /// Returns the catalog that a statement is analyzed against.

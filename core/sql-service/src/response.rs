@@ -1,12 +1,12 @@
-//! Responses and errors in the format of ksqlDB.
+//! Errors in the format of ksqlDB.
 
 use std::fmt::Display;
 
 use serde_json::{Value as Json, json};
 use tidelog_client::{ErrorCode, Failure};
+use tidelog_rest::service::{Response, status_of};
 use tidelog_sql::{Position, SqlError};
 
-pub(crate) const JSON: &str = "application/json";
 /// The most characters of a caller's text that a message quotes.
 const QUOTED_CHARS_MAX: usize = 300;
 
@@ -26,30 +26,9 @@ pub(crate) mod code {
     pub(crate) const UNAVAILABLE: u32 = 50302;
 }
 
-/// A complete HTTP response.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Response {
-    /// The HTTP status.
-    pub status: u16,
-    /// The media type.
-    pub content_type: &'static str,
-    /// The body.
-    pub body: Vec<u8>,
-}
-
-impl Response {
-    pub(crate) fn new(status: u16, body: impl Into<Vec<u8>>) -> Self {
-        Self { status, content_type: JSON, body: body.into() }
-    }
-
-    pub(crate) fn json(body: &Json) -> Self {
-        Self::new(200, body.to_string())
-    }
-
-    /// Returns an error with this HTTP status, for a request that the host refuses.
-    pub fn error(status: u16, message: impl Display) -> Self {
-        Error::new(u32::from(status) * 100, message).into()
-    }
+/// Returns an error with this HTTP status, for a request that the host refuses.
+pub fn error_response(status: u16, message: impl Display) -> Response {
+    Error::new(u32::from(status) * 100, message).into()
 }
 
 /// The reason that a request has failed.
@@ -108,7 +87,7 @@ impl Error {
     }
 
     pub(crate) fn status(&self) -> u16 {
-        (self.code / 100) as u16
+        status_of(self.code)
     }
 
     pub(crate) fn to_json(&self) -> Json {

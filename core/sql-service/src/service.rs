@@ -7,12 +7,13 @@ use tidelog_client as client;
 use tidelog_client::link::CONN_IDS;
 use tidelog_connect::shared::SharedResponse;
 use tidelog_protocol::time::{Instant, Now};
+use tidelog_rest::service::Caller;
 use tidelog_schemas::client as registry;
 use tidelog_sql_connect::{Cluster, LogWriter, QueryStatus};
 
 use crate::call::{Call, Endpoint};
 use crate::context::{Context, JobState, QueryKind, Shared};
-use crate::effect::{Caller, Effect, Status};
+use crate::effect::{Effect, Status};
 use crate::inserts::Inserts;
 use crate::job::Job;
 use crate::lag::{self, LagMeter};

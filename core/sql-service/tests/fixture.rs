@@ -8,7 +8,8 @@ use tidelog_client::{self as client, CallId, Client, Config, Operation, Outcome,
 use tidelog_connect::shared::{SharedRequest, SharedResponse, SharedState};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::{Duration, Instant};
-use tidelog_sql_service::{Call, Caller, Effect, Input, MemoryStores, Request, Service, Settings};
+use tidelog_rest::service::{Caller, Request};
+use tidelog_sql_service::{Call, Effect, Input, MemoryStores, Service, Settings};
 
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
@@ -148,8 +149,8 @@ impl Fixture {
             Effect::Worker(id, request) => return Some(Input::Worker(id, self.worker.respond(request))),
             Effect::Http { id, .. } => return Some(Input::Http(id, Err("connection refused".to_owned()))),
             Effect::Respond(id, response) => {
-                let text = String::from_utf8(response.body).unwrap();
-                let whole = Received { status: response.status, text, has_ended: true, body: VecDeque::new() };
+                let whole =
+                    Received { status: response.status, text: response.body, has_ended: true, body: VecDeque::new() };
                 assert_eq!(std::mem::replace(&mut self.received[id as usize], whole).status, 0);
             }
             Effect::Begin(id, _) => assert_eq!(std::mem::replace(&mut self.received[id as usize].status, 200), 0),
@@ -195,7 +196,7 @@ impl Fixture {
         let (method, target) = line.split_once(' ').unwrap();
         let id = self.received.len() as u64;
         self.received.push(Received { body: streamed.iter().copied().collect(), ..Received::default() });
-        match Call::parse(&Request { method, target, accept, body: body.to_string().into() }) {
+        match Call::parse(&Request::new(method, target, body.to_string()).with_header("accept", accept)) {
             Ok(call) => self.step(Some(Input::Request(id, Caller { user: self.user.to_owned(), login: 1 }, call))),
             Err(response) => _ = self.execute(Effect::Respond(id, response)),
         }

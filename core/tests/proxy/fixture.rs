@@ -6,7 +6,8 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_client::{Assignment, Config, Consumed, OffsetSpec, Record, call};
 use tidelog_protocol::time::Duration;
-use tidelog_proxy::{Call, Caller, Effect, Input, Proxy, Request, Response, Settings};
+use tidelog_proxy::{Call, Effect, Input, Proxy, Settings};
+use tidelog_rest::service::{Caller, Request, Response};
 use tidelog_schemas::client as schemas;
 
 use crate::registry::fixture::Fixture as Registries;
@@ -125,16 +126,11 @@ impl Fixture {
     /// Sends a request such as `GET /topics`, and returns its number.
     pub(super) fn send(&mut self, line: &str, body: impl ToString) -> u64 {
         let (method, target) = line.split_once(' ').unwrap();
-        let content_type = &format!("application/vnd.kafka.{}.v2+json; charset=UTF-8", self.format);
-        let body = body.to_string().into();
-        self.submit(Call::parse(&Request {
-            method,
-            target,
-            content_type,
-            accept: content_type,
-            origin: "http://p:1",
-            body,
-        }))
+        let media_type = format!("application/vnd.kafka.{}.v2+json; charset=UTF-8", self.format);
+        let request = Request::new(method, target, body.to_string())
+            .with_header("content-type", media_type.as_str())
+            .with_header("accept", media_type);
+        self.submit(Call::parse(&request, "http://p:1"))
     }
 
     pub(super) fn response(&mut self, id: u64) -> Response {

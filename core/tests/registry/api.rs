@@ -2,7 +2,8 @@
 
 use serde_json::Value::Null;
 use serde_json::json;
-use tidelog_registry::{Call, Request, Right};
+use tidelog_registry::{Call, Right};
+use tidelog_rest::service::Request;
 
 use super::fixture::{Fixture, avro};
 
@@ -142,7 +143,7 @@ fn producers_may_only_register_under_the_subjects_of_their_topic() {
         ("POST /subjects/orders-value", "{}", Right::Read),
     ] {
         let (method, target) = line.split_once(' ').unwrap();
-        let call = Call::parse(&Request { method, target, body: body.as_bytes(), accepts_new_members: false }).unwrap();
+        let call = Call::parse(&Request::new(method, target, body.to_owned())).unwrap();
         assert_eq!(call.right(), expected, "{line}");
     }
 }

@@ -7,7 +7,8 @@ use serde_json::{Value as Json, json};
 use tidelog_client::{Assignment, Config, IsolationLevel, OffsetSpec, Operation, Record, call};
 use tidelog_protocol::kafka::ApiKey;
 use tidelog_protocol::time::{Duration, Instant};
-use tidelog_registry::{Call, Effect, Input, Job, Registry, Request, Response, Settings};
+use tidelog_registry::{Call, Effect, Input, Job, Registry, Settings};
+use tidelog_rest::service::{Request, Response};
 
 use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::test_cluster::TestCluster;
@@ -145,7 +146,7 @@ impl Fixture {
         let (method, target) = line.split_once(' ').unwrap();
         self.last_request += 1;
         let process = &mut self.processes[at];
-        match Call::parse(&Request { method, target, body: body.to_string().as_bytes(), accepts_new_members: false }) {
+        match Call::parse(&Request::new(method, target, body.to_string())) {
             Ok(call) => process.step(&mut self.cluster, Some(Input::Request(self.last_request, call))),
             Err(response) => _ = process.responses.insert(self.last_request, response),
         }

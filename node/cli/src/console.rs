@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use tidelog_registry_client::{LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
-use tidelog_registry_server::Reader;
+use tidelog_rest_server::registry::Reader;
 use tidelog_schemas::client::Response;
 use tidelog_service::http::Guard;
 use tidelog_service::info;

@@ -75,7 +75,8 @@ use produce::ProduceArgs;
 use profile::ProfileCommandArgs;
 use quota::QuotaArgs;
 use replay::ReplayArgs;
-use rest_proxy::RestProxyArgs;
+use rest_proxy::RestProxy;
+use rest_service::ServerFlags;
 use schema::SchemaArgs;
 use sql::SqlArgs;
 use test_broker::TestBrokerArgs;
@@ -152,7 +153,7 @@ pub(crate) enum Command {
     #[command(alias = "registry")]
     Schema(SchemaArgs),
     /// Run a REST proxy, to produce and consume over HTTP
-    RestProxy(RestProxyArgs),
+    RestProxy(ServerFlags<RestProxy>),
     /// Open a shell for streaming SQL, run a SQL server, or test statements without a broker
     Sql(SqlArgs),
     /// Run a temporary node with Connect, the schema registry and SQL, and query generated orders

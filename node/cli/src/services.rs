@@ -7,7 +7,8 @@ use std::pin::Pin;
 
 use tidelog_console::Target;
 use tidelog_registry_client::LocalRegistry;
-use tidelog_registry_server::Reader;
+use tidelog_rest_server::Running;
+use tidelog_rest_server::registry::Reader;
 use tidelog_server::server::Server;
 use tidelog_service::client::ClientProperties;
 use tidelog_service::metrics::Exporter;
@@ -75,6 +76,13 @@ impl Services {
         pending.into_iter().try_for_each(|service| service.start(host, &mut running))?;
         host.server.add_worker_metrics(Box::new(std::mem::take(&mut running.metrics)));
         Ok(running)
+    }
+
+    /// Adds a service with a REST API. If it fails, it logs the cause, and the broker continues.
+    pub(crate) fn add(&mut self, name: &'static str, url: &str, running: Running) {
+        self.urls.push((name, url.to_owned()));
+        self.metrics.push(running.metrics);
+        self.stops.push(running.stop);
     }
 
     /// Returns a future that stops the services.

@@ -37,8 +37,6 @@ pub mod datetime;
 #[cfg(not(madsim))]
 pub mod record_json;
 #[cfg(not(madsim))]
-pub mod rest;
-#[cfg(not(madsim))]
 pub mod state_topics;
 #[cfg(not(madsim))]
 pub mod web;

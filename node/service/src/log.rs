@@ -5,15 +5,17 @@
 
 pub use tracing;
 
-/// The part of a module path that is replaced, and its replacement. Any other crate keeps its name.
-const PREFIXES: [(&str, &str); 8] = [
+/// The part of a module path that is replaced, and its replacement. The first match counts. Any other crate
+/// keeps its name.
+const PREFIXES: [(&str, &str); 9] = [
     ("tidelog_cli", "tidelog::cli"),
     ("tidelog_service", "tidelog"),
     ("tidelog_server", "tidelog"),
     ("tidelog_worker", "tidelog"),
     ("tidelog_console", "tidelog::console"),
-    ("tidelog_proxy_server", "tidelog::proxy"),
-    ("tidelog_registry_server", "tidelog::registry"),
+    ("tidelog_rest_server::proxy", "tidelog::proxy"),
+    ("tidelog_rest_server::registry", "tidelog::registry"),
+    ("tidelog_rest_server", "tidelog::rest"),
     ("tidelog_sql_server", "tidelog::sql"),
 ];
 
@@ -102,6 +104,8 @@ mod tests {
             ("tidelog_service::net::acceptor", "tidelog::net::acceptor"),
             ("tidelog_worker::connect", "tidelog::connect"),
             ("tidelog_console::sessions", "tidelog::console::sessions"),
+            ("tidelog_rest_server::proxy::port", "tidelog::proxy::port"),
+            ("tidelog_rest_server::config", "tidelog::rest::config"),
             ("tidelog_cli::node", "tidelog::cli::node"),
             ("tidelog::cli", "tidelog::cli"),
         ] {

@@ -1,19 +1,18 @@
 //! The settings of a server. They have the names of ksqlDB's, so that its `ksql-server.properties` works.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use tidelog_config::Reader;
 use tidelog_protocol::time::Duration;
 use tidelog_registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
+use tidelog_rest_server::config::{
+    LISTENERS, PortConfig, Properties, Service, ServiceConfig, parse_url, set_client_id,
+};
 use tidelog_service::client::ClientProperties;
-use tidelog_service::rest::config::{self, ConfigError, LISTENERS, PortConfig, Properties, parse_url};
 use tidelog_service::tls;
 use tidelog_sql::{ProcessingLog, Session};
 use tidelog_sql_connect::{LogSettings, Service as Names, flink};
 use tidelog_sql_service::Settings;
-
-/// The address of the REST API unless the operator chooses another.
-pub const DEFAULT_ADDRESS: &str = "127.0.0.1:8088";
 
 const DEFAULT_SERVICE_ID: &str = "default_";
 /// A setting of Kafka Streams or of the Kafka client may have this prefix, which takes precedence.
@@ -55,7 +54,6 @@ const LOG_KEYS: [&str; 7] = [
 ];
 
 /// How the server reaches the schema registry or a Connect worker.
-#[derive(Default)]
 pub(crate) struct Remote {
     pub(crate) url: Option<String>,
     /// The login and `ssl.*`, without a prefix.
@@ -70,9 +68,7 @@ impl Remote {
 }
 
 pub struct Config {
-    /// The settings of the server's own Kafka clients.
-    pub client: ClientProperties,
-    pub port: PortConfig,
+    /// The server uses a directory in it that is named after its service id.
     pub state_dir: Option<PathBuf>,
     pub(crate) settings: Settings,
     /// Whether the operator has chosen if the processing log includes rows.
@@ -86,19 +82,30 @@ pub struct Config {
     pub(crate) flink: Option<(flink::Settings, ClientProperties)>,
 }
 
-impl Default for Config {
-    fn default() -> Self {
-        Self::parse(&Properties::new()).expect("the defaults are valid")
-    }
-}
+impl Service for Config {
+    const NAME: &'static str = "the SQL server";
+    const ID: &'static str = "sql";
+    const DEFAULT_ADDRESS: &'static str = "127.0.0.1:8088";
+    /// One is for its port, two for its clients' connections to brokers, and one for its persistent queries.
+    const FILE_SHARES: usize = 4;
+    const OWN_KEYS: &'static [&'static str] = &OWN_KEYS;
 
-impl Config {
-    /// Reads a properties file, and logs the settings that have no effect.
-    pub fn read(file: &Path) -> Result<Self, ConfigError> {
-        config::read(file, Self::parse, &OWN_KEYS, is_used)
+    fn is_used(key: &str) -> bool {
+        let plain = key.strip_prefix(STREAMS_PREFIX).unwrap_or(key);
+        let remote = [REGISTRY_PREFIX, CONNECT_PREFIX].iter().find_map(|prefix| key.strip_prefix(prefix));
+        remote
+            .is_some_and(|name| tls::is_setting(name) || [USER_INFO, BEARER_TOKEN, CREDENTIALS_SOURCE].contains(&name))
+            || key.strip_prefix(REGISTRY_PREFIX).is_some_and(|name| BEARER_OPTIONS.contains(&name))
+            || ClientProperties::is_known(plain)
+            || flink::Settings::is_known(key)
+            || key.strip_prefix(LOG_PREFIX).is_some_and(|name| LOG_KEYS.contains(&name))
+            || key.strip_prefix(flink::PREFIX).is_some_and(tls::is_setting)
+            || plain == "state.dir"
+            || WORKER_KEYS.iter().any(|(known, _)| *known == plain)
+            || is_session_setting(key)
     }
 
-    fn parse(all: &Properties) -> Result<Self, String> {
+    fn parse(all: &Properties) -> Result<ServiceConfig<Self>, String> {
         let pairs = || all.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         let reader = Reader::new(pairs());
         let streams = |key: &str| reader.get(&format!("{STREAMS_PREFIX}{key}")).or_else(|| reader.get(key));
@@ -134,10 +141,9 @@ impl Config {
             streams("security.protocol").is_some_and(|protocol| protocol.to_ascii_uppercase().ends_with("SSL"));
         let of_client = pairs().filter(|(key, _)| has_tls || !tls::is_setting(key));
         let client = ClientProperties::default().overlay(of_client).scoped(STREAMS_PREFIX);
-        if let Some(id) = client.get("client.id").filter(|id| id.len() <= i16::MAX as usize) {
-            id.clone_into(&mut settings.client.client_id);
-        }
-        Ok(Self { client, port, state_dir, settings, sets_log_rows, worker, advertised, registry, connect, flink })
+        set_client_id(&mut settings.client, &client);
+        let own = Self { state_dir, settings, sets_log_rows, worker, advertised, registry, connect, flink };
+        Ok(ServiceConfig { client, port, own })
     }
 }
 
@@ -191,18 +197,4 @@ fn session(reader: &Reader<'_>) -> Session {
 fn is_session_setting(key: &str) -> bool {
     let mut session = Session::default();
     session.set(key, None).is_ok() && (session.set(key, Some("")).is_err() || !session.settings().is_empty())
-}
-
-fn is_used(key: &str) -> bool {
-    let plain = key.strip_prefix(STREAMS_PREFIX).unwrap_or(key);
-    let remote = [REGISTRY_PREFIX, CONNECT_PREFIX].iter().find_map(|prefix| key.strip_prefix(prefix));
-    remote.is_some_and(|name| tls::is_setting(name) || [USER_INFO, BEARER_TOKEN, CREDENTIALS_SOURCE].contains(&name))
-        || key.strip_prefix(REGISTRY_PREFIX).is_some_and(|name| BEARER_OPTIONS.contains(&name))
-        || ClientProperties::is_known(plain)
-        || flink::Settings::is_known(key)
-        || key.strip_prefix(LOG_PREFIX).is_some_and(|name| LOG_KEYS.contains(&name))
-        || key.strip_prefix(flink::PREFIX).is_some_and(tls::is_setting)
-        || plain == "state.dir"
-        || WORKER_KEYS.iter().any(|(known, _)| *known == plain)
-        || is_session_setting(key)
 }

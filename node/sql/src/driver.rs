@@ -5,28 +5,27 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use tidelog_client as client;
 use tidelog_connect::shared::SharedResponse;
+use tidelog_rest::service::SERVER_LOGIN;
+use tidelog_rest_server::{CallerConnections, SWEEP_INTERVAL};
 use tidelog_service::caller::{Access, Action};
-use tidelog_service::client::{Connections, Security};
+use tidelog_service::client::Security;
 use tidelog_service::clock::Clock;
 use tidelog_service::host::random;
-use tidelog_service::http::StatusCode;
+use tidelog_service::http;
 use tidelog_service::{error, info, warn};
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::Store;
-use tidelog_sql_service::{Audit, Effect, HttpRequest, Input, SERVER_LOGIN, Service, Settings, Stores};
+use tidelog_sql_service::{Audit, Effect, HttpRequest, Input, Service, Settings, Stores};
 use tidelog_worker::connect::SharedHandle;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::exchange::{Message, Pending, Reply};
+use crate::exchange::{Message, Output, Pending};
 use crate::metrics::{Metrics, Values};
 use crate::neighbors::Clients;
 use crate::store::StateDir;
 use crate::task::wait_or_yield;
 
-/// How often unused credentials and stores are dropped, and a shortage of files is logged.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 /// Busy queries continue after this many other inputs at the latest.
 const INPUTS_PER_WAKE_MAX: u32 = 100;
@@ -65,34 +64,32 @@ pub(crate) async fn run(resources: Resources, mut messages: mpsc::UnboundedRecei
 struct Driver<'a> {
     resources: &'a Resources,
     service: Service,
-    connections: Connections,
+    connections: CallerConnections,
     /// The results of the work that this driver has started.
     results: (mpsc::UnboundedSender<Input>, mpsc::UnboundedReceiver<Input>),
     requests: BTreeMap<u64, Box<Pending>>,
-    logins: BTreeMap<u64, Security>,
     http_turns: Arc<Semaphore>,
     values: Values,
     measured: Instant,
     swept: Instant,
-    is_short_of_files: bool,
 }
 
 impl<'a> Driver<'a> {
     fn new(resources: &'a Resources) -> Self {
         let mut settings = resources.settings.clone();
         settings.client.seed = u64::from_ne_bytes(random());
+        let mut connections = CallerConnections::new(resources.connections_max);
+        connections.add_login(SERVER_LOGIN, &resources.security);
         Self {
             resources,
             service: Service::new(settings, Box::new(resources.state_dir.clone())),
-            connections: Connections::new(|_| Security::default()),
+            connections,
             results: mpsc::unbounded_channel(),
             requests: BTreeMap::new(),
-            logins: BTreeMap::from([(SERVER_LOGIN, resources.security.clone())]),
             http_turns: Arc::new(Semaphore::new(HTTP_REQUESTS_MAX)),
             values: Values::default(),
             measured: Instant::now(),
             swept: Instant::now(),
-            is_short_of_files: false,
         }
     }
 
@@ -142,7 +139,7 @@ impl<'a> Driver<'a> {
             Message::Input(input) => input,
             Message::Request(id, call, pending) => {
                 let caller = pending.login.caller.clone();
-                self.logins.entry(caller.login).or_insert_with(|| pending.login.security.clone());
+                self.connections.add_login(caller.login, &pending.login.security);
                 self.requests.insert(id, pending);
                 Input::Request(id, caller, call)
             }
@@ -152,7 +149,7 @@ impl<'a> Driver<'a> {
     fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::WakeAt(_) => {}
-            Effect::Net(login, effect) => self.execute_net(login, effect),
+            Effect::Net(login, effect) => self.connections.execute(login, effect),
             Effect::Worker(id, request) => {
                 if let Some(why) = self.resources.worker_failure.get() {
                     return drop(self.results.0.send(Input::Worker(id, SharedResponse::Failed(why.clone()))));
@@ -162,41 +159,32 @@ impl<'a> Driver<'a> {
                 tokio::spawn(async move { results.send(Input::Worker(id, worker.request(request).await)).is_ok() });
             }
             Effect::Http { id, origin, request } => self.send_http(id, origin, request),
-            Effect::Respond(id, response) => self.reply(id, Reply::Whole(response)),
-            Effect::Begin(id, content_type) => self.reply(id, Reply::Begin(content_type)),
-            Effect::Chunk(id, frames) => self.reply(id, Reply::Chunk(frames)),
-            Effect::Read(id) => self.reply(id, Reply::Read),
-            Effect::End(id) => self.reply(id, Reply::End),
+            Effect::Respond(id, response) => self.pass_on(id, Output::Whole(response)),
+            Effect::Begin(id, content_type) => self.pass_on(id, Output::Begin(content_type)),
+            Effect::Chunk(id, frames) => self.pass_on(id, Output::Chunk(frames)),
+            Effect::Read(id) => self.pass_on(id, Output::Read),
+            Effect::End(id) => self.pass_on(id, Output::End),
             Effect::Audit(id, audit) => self.audit(id, audit),
             Effect::Note(text) => info!("{text}"),
         }
     }
 
-    fn reply(&mut self, id: u64, reply: Reply) {
-        let is_last = matches!(reply, Reply::Whole(_) | Reply::End);
+    fn pass_on(&mut self, id: u64, output: Output) {
+        let is_last = matches!(output, Output::Whole(_) | Output::End);
         // The caller may have disconnected.
-        let _ = self.requests.get(&id).map(|pending| pending.replies.send(reply));
+        let _ = self.requests.get(&id).map(|pending| pending.outputs.send(output));
         if is_last {
             self.requests.remove(&id);
         }
     }
 
-    fn execute_net(&mut self, login: u64, effect: client::Effect) {
-        match effect {
-            client::Effect::Connect { conn, .. } if self.connections.count() >= self.resources.connections_max => {
-                self.is_short_of_files = true;
-                let _ = self.results.0.send(Input::Net(client::Input::Disconnected { conn }));
-            }
-            client::Effect::Connect { conn, host, port } => {
-                self.connections.connect_as(self.logins[&login].clone(), conn, host, port);
-            }
-            effect => self.connections.execute(effect),
-        }
-    }
-
     fn send_http(&self, id: u64, origin: Option<u64>, request: HttpRequest) {
-        let caller = origin.and_then(|origin| self.requests.get(&origin));
-        let headers = caller.map(|pending| pending.login.forwarded.clone()).unwrap_or_default();
+        let mut headers = Vec::new();
+        if let Some(pending) = origin.and_then(|origin| self.requests.get(&origin)) {
+            // The worker checks the password itself, also that of a caller who is anonymous here.
+            headers.extend(pending.login.authorization.clone());
+            headers.extend(pending.login.forwarding.clone());
+        }
         let neighbors = Arc::clone(&self.resources.neighbors);
         let turns = Arc::clone(&self.http_turns);
         let results = self.results.0.clone();
@@ -225,8 +213,9 @@ impl<'a> Driver<'a> {
                 access.denied(caller, &action(operation, "Cluster", "kafka-cluster".to_owned()));
             }
             Audit::Change { command_id, status } => {
-                let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                access.begin_change(caller.clone(), action("Alter", "SqlCatalog", command_id)).finish(status);
+                access
+                    .begin_change(caller.clone(), action("Alter", "SqlCatalog", command_id))
+                    .finish(http::status(status));
             }
         }
     }
@@ -246,17 +235,16 @@ impl<'a> Driver<'a> {
         }
         self.swept = Instant::now();
         let used: BTreeSet<u64> = self.service.logins().chain([SERVER_LOGIN]).collect();
-        self.logins.retain(|login, _| used.contains(login));
+        self.connections.retain_logins(&used);
         if self.values.service.is_ready {
             let state_dir = self.resources.state_dir.clone();
             let cluster = self.service.cluster().clone();
             tokio::task::spawn_blocking(move || state_dir.remove_unused(&cluster));
         }
-        if std::mem::take(&mut self.is_short_of_files) {
+        if let Some(limit) = self.connections.take_exceeded_limit() {
             warn!(
-                "requests to the SQL server wait, because it has its maximum of {} connections to brokers: end push \
-                 queries, raise the open file limit, or run more servers",
-                self.resources.connections_max
+                "requests to the SQL server wait, because it has its maximum of {limit} connections to brokers: end \
+                 push queries, raise the open file limit, or run more servers"
             );
         }
     }

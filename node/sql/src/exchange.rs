@@ -5,18 +5,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_rest::service::Response;
+use tidelog_rest_server::{Login, Reservation};
 use tidelog_service::http::{BodyError, Request};
-use tidelog_service::rest::Reservation;
-use tidelog_sql_service::{Call, Input, Response, SMALL_BUFFER_BYTES};
+use tidelog_sql_service::{Call, Input, SMALL_BUFFER_BYTES};
 use tokio::sync::mpsc;
-
-use crate::logins::Login;
 
 /// How long a client may take to read a large response that is complete.
 const LARGE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// The effects of the service that concern one request.
-pub(crate) enum Reply {
+pub(crate) enum Output {
     Whole(Response),
     Begin(&'static str),
     Chunk(Vec<Bytes>),
@@ -27,7 +26,7 @@ pub(crate) enum Reply {
 /// The state that the driver keeps until the service has ended a request.
 pub(crate) struct Pending {
     pub(crate) login: Login,
-    pub(crate) replies: mpsc::UnboundedSender<Reply>,
+    pub(crate) outputs: mpsc::UnboundedSender<Output>,
     _memory: Reservation,
 }
 
@@ -49,10 +48,10 @@ impl Handle {
 
     pub(crate) fn submit(&self, request: Request, login: Login, call: Call, memory: Reservation) -> Exchange {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (sender, replies) = mpsc::unbounded_channel();
-        let pending = Box::new(Pending { login, replies: sender, _memory: memory });
+        let (sender, outputs) = mpsc::unbounded_channel();
+        let pending = Box::new(Pending { login, outputs: sender, _memory: memory });
         let _ = self.messages.send(Message::Request(id, call, pending));
-        Exchange { id, request, messages: self.messages.clone(), replies, wants_body: false }
+        Exchange { id, request, messages: self.messages.clone(), outputs, wants_body: false }
     }
 }
 
@@ -61,7 +60,7 @@ pub(crate) struct Exchange {
     id: u64,
     request: Request,
     messages: mpsc::UnboundedSender<Message>,
-    replies: mpsc::UnboundedReceiver<Reply>,
+    outputs: mpsc::UnboundedReceiver<Output>,
     wants_body: bool,
 }
 
@@ -70,13 +69,13 @@ impl Exchange {
         let _ = self.messages.send(Message::Input(input));
     }
 
-    /// Returns the next reply other than [`Reply::Read`], or `None` if the service or the body has failed. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Option<Reply> {
+    /// Returns the next output except [`Output::Read`], or `None` if the service or the body has failed. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Option<Output> {
         loop {
             tokio::select! {
-                reply = self.replies.recv() => match reply? {
-                    Reply::Read => self.wants_body = true,
-                    reply => return Some(reply),
+                output = self.outputs.recv() => match output? {
+                    Output::Read => self.wants_body = true,
+                    output => return Some(output),
                 },
                 chunk = self.request.read_chunk(), if self.wants_body => match chunk {
                     Ok(chunk) => {
@@ -111,12 +110,12 @@ impl Exchange {
     /// Passes the rest of a response on to its connection.
     pub(crate) async fn stream(mut self, body: mpsc::Sender<io::Result<Bytes>>) {
         loop {
-            let reply = tokio::select! {
-                reply = self.next() => reply,
+            let output = tokio::select! {
+                output = self.next() => output,
                 () = body.closed() => return,
             };
-            match reply {
-                Some(Reply::Chunk(frames)) => {
+            match output {
+                Some(Output::Chunk(frames)) => {
                     for frame in frames {
                         let _ = body.send(Ok(frame)).await;
                     }

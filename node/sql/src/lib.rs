@@ -1,4 +1,5 @@
-//! Hosts the SQL server: serves its HTTP port, runs its Connect worker, and keeps its local stores.
+//! Hosts the SQL server: runs its Connect worker, and keeps its local stores. Its port, logins and metrics are those
+//! of `tidelog-rest-server`.
 //!
 //! The service, the worker and each persistent query have threads of their own. Beside a broker, they have a lower
 //! priority than it, and a panic in one of them does not end the process.
@@ -11,7 +12,6 @@ mod config;
 mod driver;
 mod exchange;
 mod flink;
-mod logins;
 mod metrics;
 mod neighbors;
 mod port;
@@ -20,7 +20,7 @@ pub mod store;
 mod task;
 mod worker;
 
-pub use config::{Config, DEFAULT_ADDRESS};
+pub use config::Config;
 pub use metrics::METRICS;
 pub use neighbors::Neighbors;
-pub use server::{FILE_SHARES, Plan, Running, start};
+pub use server::start;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
+use tidelog_rest_server::metrics::{ServiceMetrics, Snapshot, Source, metric, responses};
 use tidelog_service::metrics::{Metric, Sample, number};
-use tidelog_service::rest::{ServiceMetrics, Snapshot, Source, metric};
 use tidelog_sql_connect::{QueryState, QueryStatus};
 use tidelog_sql_service::Status;
 
@@ -44,13 +44,7 @@ fn per_query_and<I: IntoIterator<Item = (String, u64)>>(
 }
 
 pub static METRICS: &[Metric<Source<Values>>] = &[
-    metric::<Values>(
-        "tidelog_sql_responses_total",
-        Counter,
-        "Responses of the REST API: 2xx, 4xx or 5xx.",
-        Snapshot::responses,
-    )
-    .by(&["status"]),
+    responses("tidelog_sql_responses_total"),
     metric::<Values>("tidelog_sql_transient_queries", Gauge, "Running queries of clients: push or pull.", |it| {
         let Status { push_queries, pull_queries, .. } = it.status.service;
         vec![number(["push".into()], push_queries as u64), number(["pull".into()], pull_queries as u64)]

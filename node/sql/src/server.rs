@@ -2,69 +2,30 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use tidelog_connect::WorkerConfig;
+use tidelog_rest_server::{Brokers, Endpoint, Logins, Port, Running, Service as _};
 use tidelog_service::caller::Identity;
-use tidelog_service::client::Security;
-use tidelog_service::rest::{CallerTarget, Endpoint, ServiceMetrics};
 use tidelog_worker::connect::Prepared;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 
 use crate::config::{CONNECT_URL, Config, REGISTRY_URL};
 use crate::driver::{self, Resources};
 use crate::exchange::Handle;
 use crate::flink::{self, FlinkHttp};
-use crate::logins::Logins;
-use crate::metrics::{METRICS, Metrics, Values};
+use crate::metrics::{METRICS, Metrics};
 use crate::neighbors::{Clients, Neighbors};
-use crate::port::Port;
+use crate::port::SqlApi;
 use crate::store::StateDir;
 use crate::worker::{self, Worker};
 
-/// The server's shares of a node's open files. One is for its port, two for its clients' connections to brokers, and
-/// one for its persistent queries.
-pub const FILE_SHARES: usize = 4;
+const DEFAULT_STATE_DIR: &str = "tidelog-sql-state";
 
-/// Everything that a server needs to start.
-pub struct Plan<'a> {
-    pub config: Config,
-    pub endpoint: Endpoint,
-    /// The brokers and the login of the worker, the persistent queries and the copies of tables.
-    pub bootstrap: Vec<(String, u16)>,
-    pub security: Security,
-    pub callers: CallerTarget,
-    /// The server uses a directory in it that is named after its service id.
-    pub state_dir: PathBuf,
-    pub neighbors: Neighbors<'a>,
-}
-
-/// A handle to a server. Dropping it stops the persistent queries.
-pub struct Running {
-    pub metrics: ServiceMetrics<Values>,
-    worker: Worker,
-    port_failed: oneshot::Receiver<()>,
-}
-
-impl Running {
-    /// Waits until the server cannot continue, and returns why. Cancel safe.
-    pub async fn failure(&mut self) -> String {
-        tokio::select! {
-            why = self.worker.failure() => why,
-            _ = &mut self.port_failed => "the log has the cause".to_owned(),
-        }
-    }
-
-    /// Commits the persistent queries, and lets other servers take them over at once.
-    pub async fn end(self) {
-        self.worker.end().await;
-    }
-}
-
-/// Starts a server on threads of its own.
-pub fn start(plan: Plan<'_>) -> io::Result<Running> {
-    let Plan { config, endpoint, bootstrap, security, callers, state_dir, neighbors } = plan;
+/// Starts a server on threads of its own. Its own login is that of the worker, the persistent queries and the copies of
+/// tables.
+pub fn start(config: Config, endpoint: Endpoint, brokers: Brokers, neighbors: &Neighbors<'_>) -> io::Result<Running> {
+    let Brokers { bootstrap, security, callers } = brokers;
     let checks_acls = callers.has_acls && matches!(callers.identity, Identity::PerUser { .. });
     let flink_http = config.flink.as_ref().map(|(settings, tls)| FlinkHttp::new(settings, tls).map(Arc::new));
     let neighbors = Arc::new(Clients {
@@ -73,7 +34,7 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
         connect: neighbors.connect(&config.connect, checks_acls).map_err(io::Error::other)?,
     });
     let mut settings = config.settings;
-    let path = state_dir.join(settings.names.group());
+    let path = config.state_dir.unwrap_or_else(|| DEFAULT_STATE_DIR.into()).join(settings.names.group());
     let state_dir = StateDir::open(&path).map_err(|error| {
         io::Error::other(format!("cannot use {} ({error}): set ksql.streams.state.dir", path.display()))
     })?;
@@ -110,17 +71,17 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
     let worker = Worker::start(prepared, is_beside_broker)?;
 
     let metrics = Metrics::new(METRICS);
-    let own_metrics = metrics.clone();
+    let exporter = Box::new(metrics.clone());
     let worker_failure = Arc::clone(&worker.cause);
-    let port_failed = endpoint.spawn("sql", FILE_SHARES, move |listener, gate| async move {
+    let port_failure = endpoint.spawn(Config::ID, Config::FILE_SHARES, move |listener, gate| async move {
         if is_beside_broker {
             worker::lower_priority();
         }
-        let share = listener.files / FILE_SHARES;
+        let share = listener.files / Config::FILE_SHARES;
         let access = gate.access.clone();
-        let logins = Logins::new(access.clone(), callers, &settings.client);
+        let logins = Logins::new(&access, callers, &settings.client);
         let (sender, messages) = mpsc::unbounded_channel();
-        let port = Arc::new(Port { gate, logins, handle: Handle::new(sender), metrics: own_metrics.clone() });
+        let port = Port { gate, logins, metrics: metrics.clone(), api: SqlApi { handle: Handle::new(sender) } };
         let connections_max = 2 * share;
         let resources = Resources {
             settings,
@@ -131,12 +92,20 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
             worker_failure,
             catalog,
             neighbors,
-            metrics: own_metrics,
+            metrics,
             connections_max,
         };
         tokio::join!(port.serve(listener, share), driver::run(resources, messages));
     })?;
-    Ok(Running { metrics, worker, port_failed })
+    let failure = Box::pin(first_of(worker.failure(), port_failure));
+    Ok(Running { metrics: exporter, failure, stop: Box::pin(worker.end()) })
+}
+
+async fn first_of<T>(one: impl Future<Output = T>, other: impl Future<Output = T>) -> T {
+    tokio::select! {
+        result = one => result,
+        result = other => result,
+    }
 }
 
 /// A wildcard address and that of `localhost` are the same on all machines, so the host name takes their place.

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use tidelog_service::error;
 use tidelog_worker::connect::Prepared;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 /// On a busy core, a broker then gets three times as much time as each thread of the server.
 const NICE_INCREMENT: i32 = 5;
@@ -23,13 +23,14 @@ pub(crate) struct Worker {
     /// Why the worker has stopped by itself.
     pub(crate) cause: Arc<OnceLock<String>>,
     stop: oneshot::Sender<()>,
-    ended: oneshot::Receiver<Result<(), String>>,
+    /// Closes when the thread ends.
+    ended: watch::Receiver<()>,
 }
 
 impl Worker {
     pub(crate) fn start(prepared: Prepared, is_beside_broker: bool) -> io::Result<Self> {
         let (stop, stop_requested) = oneshot::channel();
-        let (report, ended) = oneshot::channel();
+        let (alive, ended) = watch::channel(());
         let cause = Arc::new(OnceLock::new());
         let own_cause = Arc::clone(&cause);
         std::thread::Builder::new().name("sql-worker".to_owned()).spawn(move || {
@@ -48,18 +49,24 @@ impl Worker {
                     error!("the SQL server has stopped its queries: {why}");
                 }
             }
-            let _ = report.send(result);
+            drop(alive);
         })?;
         Ok(Self { cause, stop, ended })
     }
 
-    /// Waits until the worker stops by itself, and returns why. Cancel safe.
-    pub(crate) async fn failure(&mut self) -> String {
-        (&mut self.ended).await.ok().and_then(Result::err).unwrap_or_else(|| "the log has the cause".to_owned())
+    /// Returns a future that completes with the reason when the worker has stopped.
+    pub(crate) fn failure(&self) -> impl Future<Output = String> + use<> {
+        let mut ended = self.ended.clone();
+        let cause = Arc::clone(&self.cause);
+        async move {
+            let _ = ended.changed().await;
+            cause.get().map_or("the log has the cause", String::as_str).to_owned()
+        }
     }
 
-    pub(crate) async fn end(self) {
+    /// Commits the persistent queries, and lets other servers take them over at once.
+    pub(crate) async fn end(mut self) {
         drop(self.stop);
-        let _ = self.ended.await;
+        let _ = self.ended.changed().await;
     }
 }

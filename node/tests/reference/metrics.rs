@@ -57,10 +57,10 @@ fn metrics_page_is_current() {
         "A [schema registry](../use/schemas.md) serves these metrics at `/metrics` on its own port. If it runs inside \
          a broker process, the admin port has them too.",
     );
-    table(&mut page, tidelog_registry_server::METRICS);
+    table(&mut page, tidelog_rest_server::registry::METRICS);
     page.block("### REST proxy");
     page.block("The same holds for a [REST proxy](../use/rest-proxy.md).");
-    table(&mut page, tidelog_proxy_server::METRICS);
+    table(&mut page, tidelog_rest_server::proxy::METRICS);
     page.block("### SQL server");
     page.block("The same holds for a [SQL server](../operate/sql.md). It reports the persistent queries that it runs.");
     table(&mut page, tidelog_sql_server::METRICS);

@@ -6,6 +6,7 @@ use std::task::{Poll, ready};
 use serde_json::json;
 use tidelog_client::Consumed;
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_rest::service::Response;
 use tidelog_schemas::client::{Framed, Part};
 use tidelog_schemas::wire::Frame;
 
@@ -14,7 +15,7 @@ use super::request::{FetchOptions, Options};
 use crate::context::Context;
 use crate::format::{Format, write_base64};
 use crate::json::Raw;
-use crate::response::{Error, Response, code};
+use crate::response::{Error, code};
 use crate::settings::{FETCH_TIMEOUT_MAX, TURN_WORK};
 
 /// A poll cannot be cancelled, so another request to the instance waits this long for a fetch to end.
@@ -133,7 +134,7 @@ impl Fetch {
         }
         reader.deliver(self.count);
         cx.status.fetched_records += self.count as u64;
-        Poll::Ready(Ok(Response::new(self.format.media_type(), std::mem::take(&mut self.body) + "]")))
+        Poll::Ready(Ok(Response::new(200, std::mem::take(&mut self.body) + "]").with_type(self.format.media_type())))
     }
 
     fn write_record(&mut self, cx: &mut Context<'_>, login: u64, record: &Consumed) -> Poll<Result<(), Error>> {

@@ -6,6 +6,7 @@ use std::task::{Poll, ready};
 use serde_json::{Value as Json, json};
 use tidelog_client::{Failure, GroupOffset, OffsetSpec, Outcome, call};
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_rest::service::Response;
 
 use super::fetch::Fetch;
 use super::reader::{Reader, group_offsets, seek};
@@ -13,7 +14,7 @@ use super::request::{Action, FetchOptions, Options, TopicPartition};
 use super::subscription::{Assign, FinalCommit, Matcher, exclusive, set_topics};
 use crate::context::Context;
 use crate::kafka::Slot;
-use crate::response::{Error, Response, code, quote};
+use crate::response::{Error, code, quote, v2_json};
 
 /// How long a request other than a fetch waits for the assignment. It covers a new group's initial delay.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
@@ -77,17 +78,17 @@ impl Job {
             Action::Fetch(options) => return self.fetch(cx, consumer, options, urgency),
             Action::Commit(offsets) => {
                 ready!(self.commit(cx, &mut consumer.reader, offsets.as_deref()))?;
-                return Poll::Ready(Ok(Response::json(json!([]))));
+                return Poll::Ready(Ok(v2_json(json!([]))));
             }
             Action::GetOffsets(partitions) => return self.committed(cx, &mut consumer.reader, partitions),
             Action::GetSubscription => {
-                return Poll::Ready(Ok(Response::json(json!({ "topics": consumer.reader.topics }))));
+                return Poll::Ready(Ok(v2_json(json!({ "topics": consumer.reader.topics }))));
             }
             Action::GetAssignment => {
                 ready!(self.learn_assignment(cx, &mut consumer.reader))?;
                 let item = |(topic, partition): &TopicPartition| json!({ "topic": topic, "partition": partition });
                 let partitions: Json = consumer.reader.assigned.iter().map(item).collect();
-                return Poll::Ready(Ok(Response::json(json!({ "partitions": partitions }))));
+                return Poll::Ready(Ok(v2_json(json!({ "partitions": partitions }))));
             }
             Action::Delete | Action::Expire => {
                 ready!(self.close(cx, &mut consumer.reader, matches!(action, Action::Delete)))
@@ -111,7 +112,7 @@ impl Job {
                 ready!(self.seek(cx, &mut consumer.reader, all))?;
             }
         }
-        Poll::Ready(Ok(Response::empty()))
+        Poll::Ready(Ok(Response::new(204, "")))
     }
 
     /// Waits a while for the assignment. Only a failure that a later attempt would repeat is an error.
@@ -196,7 +197,7 @@ impl Job {
         let fetch = self.fetch.as_mut().expect("the fetch has started");
         ready!(fetch.gather(cx, reader, urgency != Urgency::None))?;
         if urgency == Urgency::Abandoned {
-            return Poll::Ready(Ok(Response::json(json!([]))));
+            return Poll::Ready(Ok(v2_json(json!([]))));
         }
         fetch.respond(cx, reader)
     }
@@ -272,7 +273,7 @@ impl Job {
             let metadata = metadata.unwrap_or_default();
             json!({ "topic": topic, "partition": partition, "offset": next.0, "metadata": metadata })
         };
-        Poll::Ready(Ok(Response::json(json!({ "offsets": all.into_iter().map(item).collect::<Json>() }))))
+        Poll::Ready(Ok(v2_json(json!({ "offsets": all.into_iter().map(item).collect::<Json>() }))))
     }
 }
 

@@ -8,6 +8,7 @@ use std::task::{Poll, ready};
 
 use tidelog_client::call::{Output as _, Produced};
 use tidelog_client::{Operation, Record};
+use tidelog_rest::service::Response;
 use tidelog_schemas::Value;
 
 pub(crate) use self::batch::Batch;
@@ -17,7 +18,7 @@ use self::topics::{Check, Need};
 use crate::context::Context;
 use crate::kafka::{Kafka, Slot};
 use crate::metadata::{check_cluster_id, partition_not_found};
-use crate::response::{Error, Response, code};
+use crate::response::{Error, code};
 use crate::schemas::{Choice, Resolved, Search, Source};
 use crate::settings::{BODY_BYTES_MAX, TURN_WORK};
 

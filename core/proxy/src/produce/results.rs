@@ -4,10 +4,11 @@ use std::fmt::Write as _;
 
 use serde_json::{Value as Json, json};
 use tidelog_client::call::Produced;
+use tidelog_rest::service::Response;
 
 use super::batch::{Data, Draft};
 use crate::format::Format;
-use crate::response::{Error, Response, V2_TYPE, V3_TYPE, code};
+use crate::response::{Error, V2_TYPE, code};
 use crate::schemas::Resolved;
 
 /// The offset of a retried record whose position the broker no longer knows.
@@ -74,7 +75,7 @@ pub(super) fn v3(
         }
         body.push_str("\r\n");
     }
-    Response::new(V3_TYPE, body)
+    Response::new(200, body)
 }
 
 fn write_data(name: &str, data: &Data, schemas: &[Result<Resolved, Error>], body: &mut String) {

@@ -9,7 +9,7 @@ use super::context::Context;
 use super::submission::Submission;
 use crate::parsed::Source;
 use crate::record::Version;
-use crate::response::Outcome;
+use crate::response::{Outcome, message_of};
 
 /// How much of the old schema a refusal quotes.
 const QUOTED_CHARS_MAX: usize = 16 * 1024;
@@ -39,7 +39,7 @@ pub(super) fn incompatibilities(
     cx.work.compare((new.clone(), names, format!("{level} {policy:?}")), bytes, move |parser| {
         let new = match parser.parse(&new) {
             Ok(new) => new,
-            Err(error) => return vec![error.message()],
+            Err(error) => return vec![message_of(&error)],
         };
         for (old, source) in olds {
             let mut messages = differences(&new, source.and_then(|it| parser.parse(&it)), level, policy);
@@ -60,7 +60,7 @@ fn differences(new: &Schema, old: Outcome<Arc<Schema>>, level: Level, policy: Po
     let old = match old {
         Ok(old) => old,
         Err(error) => {
-            let text = format!("The old schema cannot be compared, so use the level NONE. {}", error.message());
+            let text = format!("The old schema cannot be compared, so use the level NONE. {}", message_of(&error));
             return vec![describe("OLD_SCHEMA_INVALID", "#", text)];
         }
     };

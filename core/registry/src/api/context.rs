@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
+use tidelog_rest::service::Response;
 use tidelog_schemas::{Level, SchemaType};
 
 use crate::call::Call;
 use crate::parsed::Source;
 use crate::record::{Edit, Fingerprints, Version};
-use crate::response::{Outcome, Response, code};
+use crate::response::{Outcome, code};
 use crate::state::{READ_ONLY, READ_ONLY_OVERRIDE, State};
 use crate::subject::{self, DEFAULT_CONTEXT};
 use crate::work::{Form, Work};

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use serde_json::Value as Json;
+use tidelog_rest::service::Response;
 
 use super::context::{Decision, require_unreferenced, require_writable};
 use crate::call::{Call, Selector};
 use crate::record::{Edit, Key, Version};
-use crate::response::{Outcome, Response, code, subject_not_found, version_not_found};
+use crate::response::{Outcome, code, subject_not_found, version_not_found};
 use crate::state::State;
 use crate::subject;
 
@@ -87,5 +88,5 @@ pub(super) fn context(state: &State, scope: &str) -> Outcome<Decision> {
     }
     let key = Key::Context(context.to_owned());
     let edits = if state.members(&key).is_some() { vec![(key, None)] } else { Vec::new() };
-    Ok(Decision { response: Response { status: 204, body: String::new() }, edits })
+    Ok(Decision { response: Response::new(204, ""), edits })
 }

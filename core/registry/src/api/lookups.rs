@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
+use tidelog_rest::service::Response;
 use tidelog_schemas::Guid;
 
 use super::context::{Context, describe, in_all_contexts};
 use crate::annotations::has_rule_of_type;
 use crate::call::{Call, Endpoint, Part, Selector};
 use crate::record::Version;
-use crate::response::{Outcome, Response, code, subject_not_found, version_not_found};
+use crate::response::{Outcome, code, subject_not_found, version_not_found, with_member};
 use crate::state::State;
 use crate::subject::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
 
@@ -54,7 +55,7 @@ pub(super) fn by_id(cx: &mut Context<'_>, call: &Call, subject: &str, id: i32, p
         let error = schema_not_found(id);
         let max_id = cx.state.highest_ids.get(subject::context_of(subject)).copied().unwrap_or(0);
         // `tidelog schema copy` needs it even if the context has no schema left.
-        return Err(if call.flag("fetchMaxId") { error.with("maxId", max_id) } else { error });
+        return Err(if call.flag("fetchMaxId") { with_member(error, "maxId", max_id) } else { error });
     };
     let with_deleted = call.flag("deleted");
     let holders = || {
@@ -62,7 +63,7 @@ pub(super) fn by_id(cx: &mut Context<'_>, call: &Call, subject: &str, id: i32, p
         holders.map(|it| (it.subject.as_str(), it.version)).collect::<BTreeSet<_>>().into_iter()
     };
     Ok(match part {
-        Part::Text => Response { status: 200, body: cx.text(call, found)?.to_string() },
+        Part::Text => Response::new(200, cx.text(call, found)?.to_string()),
         Part::Subjects => {
             let subjects: BTreeSet<&str> = holders().map(|(subject, _)| subject).collect();
             Response::json(Json::from_iter(call.page(subjects.into_iter())))
@@ -208,7 +209,7 @@ pub(super) fn version(
         return Err(if has_subject { version_not_found(selector.unwrap_or(-1)) } else { subject_not_found(subject) });
     };
     Ok(match part {
-        Part::Text => Response { status: 200, body: cx.text(call, found)?.to_string() },
+        Part::Text => Response::new(200, cx.text(call, found)?.to_string()),
         Part::Referrers => {
             let referrers = state.referrers(found).filter(|it| call.flag("deleted") || !it.is_deleted);
             let ids: BTreeSet<i32> = referrers.map(|it| it.id).collect();

@@ -10,12 +10,12 @@ mod settings;
 mod submission;
 
 use serde_json::{Value as Json, json};
+use tidelog_rest::service::Response;
 use tidelog_schemas::SchemaType;
 
 pub(crate) use self::context::{Context, Decision};
 pub(crate) use self::lookups::has_exact_match;
 use crate::call::{Call, Endpoint};
-use crate::response::Response;
 
 pub(crate) fn decide(cx: &mut Context<'_>, call: &Call) -> Decision {
     let state = cx.state;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::json;
+use tidelog_rest::service::Response;
 use tidelog_schemas::SchemaType;
 
 use super::comparison::incompatibilities;
@@ -12,7 +13,7 @@ use super::submission::{Submission, sorted};
 use crate::annotations::{Metadata, VERSION_PROPERTY};
 use crate::call::{Call, Selector};
 use crate::record::{Content, Key, Record, Version};
-use crate::response::{Outcome, Response, code, invalid_schema, version_not_found};
+use crate::response::{Outcome, code, invalid_schema, message_of, version_not_found};
 use crate::state::{IMPORT, READ_WRITE, State};
 use crate::subject::{self, DEFAULT_CONTEXT};
 use crate::work::Form;
@@ -42,7 +43,7 @@ pub(super) fn check(cx: &mut Context<'_>, call: &Call, subject: &str, against: O
     let submission = Submission::read(state, call, subject)?;
     let messages = match submission.print_new(cx, Form::Stored) {
         Ok(_) => incompatibilities(cx, &submission, versions)?,
-        Err(error) if call.flag("verbose") => vec![error.message()],
+        Err(error) if call.flag("verbose") => vec![message_of(&error)],
         Err(error) => return Err(error),
     };
     Ok(Response::json(match call.flag("verbose") {

@@ -1,13 +1,14 @@
 //! The configs and modes of subjects and contexts.
 
 use serde_json::{Map, Value as Json, json};
+use tidelog_rest::service::Response;
 use tidelog_schemas::Level;
 
 use super::context::{Context, Decision, require_unreferenced, require_writable};
 use crate::annotations::{Metadata, has_rules};
 use crate::call::Call;
 use crate::record::{Edit, Key, Record};
-use crate::response::{Outcome, Response, code, subject_not_found};
+use crate::response::{Outcome, code, subject_not_found};
 use crate::state::{IMPORT, READ_ONLY, READ_ONLY_OVERRIDE, READ_WRITE, State};
 use crate::subject::{self, GLOBAL_SCOPE};
 

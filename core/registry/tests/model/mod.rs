@@ -13,7 +13,8 @@ use tidelog_client as client;
 use tidelog_protocol::kafka::{self, RequestBody};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Now, Timestamp};
-use tidelog_registry::{Call, Effect, Input, Registry, Response, Settings};
+use tidelog_registry::{Call, Effect, Input, NEW_MEMBERS_HEADER, Registry, Settings};
+use tidelog_rest::service::{self, Response};
 use tidelog_schemas::Level;
 
 use reference::{CONTEXTS, LATEST, LEVEL, Model, Name, Reply, Request, SUBJECTS, Schema, Version};
@@ -186,9 +187,8 @@ impl Cluster {
         let (method, target) = line.split_once(' ').expect("a method");
         // The new members of a lookup by id name any one of the versions that have the id.
         let accepts_new_members = !target.contains("/ids/");
-        let body = body.to_string();
-        let call =
-            Call::parse(&tidelog_registry::Request { method, target, body: body.as_bytes(), accepts_new_members });
+        let http = service::Request::new(method, target, body.to_string());
+        let call = Call::parse(&http.with_header(NEW_MEMBERS_HEADER, accepts_new_members.to_string()));
         self.pending.insert(id, (at, request));
         self.step(at, Input::Request(id, call.expect("a valid request")));
     }

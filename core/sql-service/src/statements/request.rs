@@ -5,6 +5,7 @@ use std::task::{Poll, ready};
 
 use serde_json::{Value as Json, json};
 use tidelog_client::Input;
+use tidelog_rest::service::Response;
 use tidelog_sql::Session;
 use tidelog_sql::analyze::{Action, Analysis, Change};
 use tidelog_sql::catalog::Edit;
@@ -19,7 +20,7 @@ use crate::clients::Batch;
 use crate::context::{Context, PastCommand};
 use crate::effect::{Audit, Effect};
 use crate::job::Job;
-use crate::response::{Error, Response, Result, code, excerpt, warnings};
+use crate::response::{Error, Result, code, excerpt, warnings};
 use crate::script::{self, Script};
 use crate::{inserts, queries};
 

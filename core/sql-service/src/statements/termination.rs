@@ -5,6 +5,7 @@ use std::task::{Poll, ready};
 use serde_json::json;
 use tidelog_client::Input;
 use tidelog_pattern::Pattern;
+use tidelog_rest::service::Response;
 use tidelog_sql::analyze::Change;
 use tidelog_sql::catalog::Edit;
 
@@ -13,7 +14,7 @@ use crate::access;
 use crate::context::Context;
 use crate::effect::Audit;
 use crate::job::Job;
-use crate::response::{Error, Response, Result, warnings};
+use crate::response::{Error, Result, warnings};
 
 const COMMAND_ID: &str = "terminate/CLUSTER/execute";
 const PATTERNS_MAX: usize = 1_000;
@@ -71,7 +72,7 @@ impl Job for Termination {
         let status = result.as_ref().map_or_else(Error::status, |_| 200);
         cx.audit(Audit::Change { command_id: COMMAND_ID.to_owned(), status });
         cx.respond(result.map(|messages| {
-            Response::json(&json!([{
+            Response::json(json!([{
                 "@type": "currentStatus",
                 "statementText": "TERMINATE CLUSTER;",
                 "commandId": COMMAND_ID,

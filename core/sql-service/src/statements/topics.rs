@@ -3,13 +3,13 @@
 use std::task::{Poll, ready};
 
 use tidelog_client::{ErrorCode, Failure, OffsetSpec, Topic, call};
+use tidelog_rest::service::SERVER_LOGIN;
 use tidelog_sql::analyze::TopicSpec;
 use tidelog_sql::source::SourceKind;
 use tidelog_sql_connect::Template;
 
 use crate::access::read_offsets;
 use crate::context::Context;
-use crate::effect::SERVER_LOGIN;
 use crate::response::{Error, Result};
 
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];

@@ -17,6 +17,7 @@ use self::commands::{ConnectionArgs, FileArgs};
 use super::client::ProfileArgs;
 use super::connector::rest::url;
 use super::error::CommandError;
+use super::rest_service::ServerFlags;
 
 /// Arguments of `tidelog schema`.
 #[derive(Clone, Debug, Args)]
@@ -108,7 +109,7 @@ enum SchemaCommand {
         json: bool,
     },
     /// Run a schema registry for a tidelog or Apache Kafka cluster
-    Server(server::ServerArgs),
+    Server(ServerFlags<server::SchemaRegistry>),
 }
 
 pub(super) fn run(args: SchemaArgs) -> Result<(), CommandError> {

@@ -18,8 +18,8 @@ use std::time::Instant;
 use std::{env, fs};
 
 use serde_json::{Value as Json, json};
+use tidelog_rest_server::Endpoint;
 use tidelog_service::http::{Guard, Handler, Request, Response, StatusCode};
-use tidelog_service::rest::Endpoint;
 use tokio::sync::oneshot;
 
 use super::layout::Layout;
@@ -226,7 +226,8 @@ fn serve(events: Sender<Event>) -> Result<String, CommandError> {
         let guard = move || Guard::new(Some(address), Vec::new(), Vec::new());
         let handler: Handler = Box::new(move |request| Box::pin(respond(request, guard(), events.clone())));
         let endpoint = Endpoint { listener, tls: None, guard: guard(), node: None };
-        endpoint.spawn("control", 1, |listener, _| listener.serve(CONNECTIONS_MAX, handler, |_, _| {}))?;
+        let _failure =
+            endpoint.spawn("control", 1, |listener, _| listener.serve(CONNECTIONS_MAX, handler, |_, _| {}))?;
         Ok(format!("http://{address}"))
     };
     Ok(start().map_err(|error: io::Error| format!("could not start the control API ({error}): check the limits"))?)

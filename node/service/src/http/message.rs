@@ -52,6 +52,11 @@ impl Request {
         self.head.headers.get(name).map(HeaderValue::as_bytes)
     }
 
+    /// Returns the path and the query, as they were sent.
+    pub fn target(&self) -> &str {
+        self.head.uri.path_and_query().map_or("/", |target| target.as_str())
+    }
+
     /// The announced length of the body, or 0 if it is chunked.
     pub fn content_length(&self) -> u64 {
         self.body.size_hint().lower()
@@ -89,6 +94,11 @@ impl Request {
         let frame = frame.map_err(|_| BodyError::TimedOut)?.transpose()?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
+}
+
+/// Converts the status in a state machine's response. An invalid one becomes 500.
+pub fn status(code: u16) -> StatusCode {
+    StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 /// A response. It starts with the headers that keep a browser from caching, embedding or executing it.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tidelog_connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
 use tidelog_service::caller::Access;
-use tidelog_service::http::{BodyError, Guard, HttpServer, Method, Refusal, Request, Response, StatusCode};
+use tidelog_service::http::{self, BodyError, Guard, HttpServer, Method, Refusal, Request, Response, StatusCode};
 use tidelog_service::metrics::Exporter;
 use tidelog_service::{debug, info};
 use tokio::sync::{mpsc, oneshot};
@@ -162,7 +162,7 @@ async fn read(request: &mut Request) -> Result<RestRequest, RestResponse> {
 }
 
 fn convert(RestResponse { code, location, body }: RestResponse) -> Response {
-    let mut response = Response::new(StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR));
+    let mut response = Response::new(http::status(code));
     if let Some(body) = body {
         response = response.body("application/json", body.to_string());
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_client::{Effect, Input};
-use tidelog_registry::{Call, Response};
+use tidelog_registry::Call;
+use tidelog_rest::service::Response;
 
 /// An action that the host of `serve` must take.
 #[derive(Clone, PartialEq, Eq, Debug)]

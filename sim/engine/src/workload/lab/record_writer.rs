@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_client::{Config, Operation, Record};
-use tidelog_registry::{Call, Request};
+use tidelog_registry::Call;
+use tidelog_rest::service::Request;
 use tidelog_schemas::wire::SchemaId;
 
 use crate::scenario::lab::bad_records::{BadRecord, Registration};
@@ -74,5 +75,5 @@ fn write(writer: &Process, position: usize, record: &BadRecord, cx: &mut Workloa
 pub(crate) fn registration(schema: &Registration) -> Option<Call> {
     let body = json!({ "schemaType": schema.schema_type.name(), "schema": schema.text }).to_string();
     let target = format!("/subjects/{}/versions", schema.subject);
-    Call::parse(&Request { method: "POST", target: &target, body: body.as_bytes(), accepts_new_members: false }).ok()
+    Call::parse(&Request::new("POST", &target, body)).ok()
 }

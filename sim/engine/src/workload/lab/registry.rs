@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use tidelog_client::{CallId, Config, Failure, Outcome};
-use tidelog_registry::{CONTENT_TYPE, Effect, Input, Registry, Response, Settings};
+use tidelog_registry::{CONTENT_TYPE, Effect, Input, Registry, Settings};
+use tidelog_rest::service::Response;
 
 use crate::workload::outside_connections::{Caller, Output};
 use crate::workload::program::{Program, WorkloadContext};

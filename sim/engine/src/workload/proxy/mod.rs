@@ -19,7 +19,8 @@ use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
-use tidelog_proxy::{Input as ProxyInput, Proxy, Response, Settings};
+use tidelog_proxy::{Input as ProxyInput, Proxy, Settings};
+use tidelog_rest::service::Response;
 
 use super::connect::cluster::connections::Owner;
 use super::program::{Program, WorkloadContext, client_config};

@@ -2,7 +2,8 @@
 
 use serde_json::Value as Json;
 use tidelog_protocol::time::Now;
-use tidelog_proxy::{Call, Caller, Effect, Input, Proxy, Response, Settings};
+use tidelog_proxy::{Call, Effect, Input, Proxy, Settings};
+use tidelog_rest::service::{self, Caller, Response};
 use tidelog_schemas::client as registry;
 
 use crate::workload::connect::cluster::connections::Owner;
@@ -27,16 +28,12 @@ impl Request {
     /// Returns the input of the proxy. Records have the embedded format with this name.
     pub(super) fn input(&self, id: u64, format: &str) -> Input {
         let media_type = format!("application/vnd.kafka.{format}.v2+json");
-        let request = tidelog_proxy::Request {
-            method: self.method,
-            target: &self.target,
-            content_type: &media_type,
-            accept: &media_type,
-            origin: "http://proxy",
-            body: if self.body.is_null() { String::new() } else { self.body.to_string() }.into(),
-        };
+        let body = if self.body.is_null() { String::new() } else { self.body.to_string() };
+        let request = service::Request::new(self.method, &self.target, body)
+            .with_header("content-type", media_type.as_str())
+            .with_header("accept", media_type);
         let caller = Caller { user: USERS[self.user].to_owned(), login: self.user as u64 };
-        Input::Request(id, caller, Call::parse(&request).expect("the workload's requests are valid"))
+        Input::Request(id, caller, Call::parse(&request, "http://proxy").expect("the workload's requests are valid"))
     }
 
     /// Describes the request, for example as "DELETE /consumers/a/instances/b of proxy-writer".

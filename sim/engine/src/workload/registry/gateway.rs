@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_protocol::rng::Rng;
-use tidelog_registry::{Call, Request};
+use tidelog_registry::Call;
+use tidelog_rest::service::Request;
 use tidelog_schemas::client::{Query, Response};
 use tidelog_schemas::wire::SchemaId;
 
@@ -76,14 +77,7 @@ impl Gateway {
                 cx.shared.servers.registry.results.insert(ticket, Ok(Response { status: 404, body }));
                 continue;
             }
-            let target = request.path();
-            let body = request.body();
-            let http = Request {
-                method: request.method(),
-                target: &target,
-                body: body.as_bytes(),
-                accepts_new_members: false,
-            };
+            let http = Request::new(request.method(), &request.path(), request.body());
             let call = Call::parse(&http).expect("the registry's client sends valid requests");
             let server = self.rng.below(REGISTRIES as u64) as usize;
             self.next_number += 1;

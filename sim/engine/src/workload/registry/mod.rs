@@ -22,7 +22,8 @@ use tidelog_properties::{DetailedViolation, Details, Subject};
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
-use tidelog_registry::{DEFAULT_TOPIC, Response, Settings};
+use tidelog_registry::{DEFAULT_TOPIC, Settings};
+use tidelog_rest::service::Response;
 
 use super::program::{Program, WorkloadContext, client_config};
 use super::registry_exchange::POLL_INTERVAL;

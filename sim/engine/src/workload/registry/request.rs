@@ -3,7 +3,8 @@
 use std::fmt;
 
 use serde_json::{Value as Json, json};
-use tidelog_registry::Call;
+use tidelog_registry::{Call, NEW_MEMBERS_HEADER};
+use tidelog_rest::service;
 
 use super::model::Operation;
 pub(super) use super::model::Setting;
@@ -138,8 +139,7 @@ impl Request {
             _ => String::new(),
         };
         let (method, target) = self.method_and_target();
-        let request =
-            tidelog_registry::Request { method, target: &target, body: body.as_bytes(), accepts_new_members: true };
+        let request = service::Request::new(method, &target, body).with_header(NEW_MEMBERS_HEADER, "true");
         Call::parse(&request).expect("the workload's requests are valid")
     }
 }

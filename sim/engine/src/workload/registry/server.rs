@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use tidelog_client::Config;
 use tidelog_protocol::time::{Duration, Instant, Now};
-use tidelog_registry::{Call, Effect, Input, Registry, Response, Settings};
+use tidelog_registry::{Call, Effect, Input, Registry, Settings};
+use tidelog_rest::service::Response;
 
 use crate::workload::connect::cluster::connections::Owner;
 use crate::workload::servers::{Action, Event, Service};

@@ -9,7 +9,8 @@ use tidelog_connect::WorkerInput;
 use tidelog_properties::{DetailedViolation, Details};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
-use tidelog_sql_service::{Call, Caller, Input as ServiceInput};
+use tidelog_rest::service::{self, Caller};
+use tidelog_sql_service::{Call, Input as ServiceInput};
 
 use super::script::{self, Kind, Statement};
 use super::server::{Message, Output, Server};
@@ -108,8 +109,8 @@ impl Callers {
             Purpose::Statement => ("/ksql", AUTHOR),
             Purpose::Pull { user, .. } => ("/query-stream", user),
         };
-        let body = json!({"ksql": text, "streamsProperties": {"auto.offset.reset": "earliest"}}).to_string().into();
-        let request = tidelog_sql_service::Request { method: "POST", target, accept: "", body };
+        let body = json!({"ksql": text, "streamsProperties": {"auto.offset.reset": "earliest"}}).to_string();
+        let request = service::Request::new("POST", target, body);
         let call = Call::parse(&request).expect("the workload's requests are valid");
         let caller = Caller { user: USERS[user].to_owned(), login: user as u64 + 1 };
         self.last_id += 1;

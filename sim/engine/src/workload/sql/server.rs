@@ -220,7 +220,7 @@ impl Server {
                 Effect::WakeAt(at) => _ = self.alarms.insert(SERVICE, at),
                 Effect::Net(login, effect) => self.actions.push(Action::Net(Owner::Task(login), effect)),
                 Effect::Worker(id, request) => self.pass(Message::Worker(WorkerInput::Shared { id, request })),
-                Effect::Respond(id, response) => self.respond(id, response.status, &response.body),
+                Effect::Respond(id, response) => self.respond(id, response.status, response.body.as_bytes()),
                 Effect::Chunk(id, buffers) => {
                     self.bodies.entry(id).or_default().extend(buffers.concat());
                     self.pass(Message::Service(ServiceInput::Sent(id)));

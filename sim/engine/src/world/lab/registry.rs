@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_registry::{BODY_BYTES_MAX, Call, Request, Response};
+use tidelog_registry::{BODY_BYTES_MAX, Call, NEW_MEMBERS_HEADER};
+use tidelog_rest::service::{Request, Response};
 use tidelog_text::escape;
 
 use super::LabRun;
@@ -156,12 +157,7 @@ fn parse_request(bytes: &[u8]) -> Option<(String, Result<Call, Response>)> {
         Ok(length) if length <= BODY_BYTES_MAX => bytes[head_bytes..].get(..length)?,
         Ok(_) | Err(_) => return refuse(413, &format!("Content-Length must be at most {BODY_BYTES_MAX}.")),
     };
-    let accepted = header("confluent-accept-unknown-properties");
-    let request = Request {
-        method: head.method.unwrap_or_default(),
-        target: head.path.unwrap_or_default(),
-        body,
-        accepts_new_members: accepted.is_some_and(|value| value.eq_ignore_ascii_case(b"true")),
-    };
+    let request = Request::new(head.method.unwrap_or_default(), head.path.unwrap_or_default(), body.to_vec())
+        .with_header(NEW_MEMBERS_HEADER, header(NEW_MEMBERS_HEADER).unwrap_or_default());
     Some((format!("{} {:.200}", request.method, request.target), Call::parse(&request)))
 }
