@@ -3,24 +3,25 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `files` | The file system, and which writes survive |
-//! | `wire` | The FUSE wire protocol |
-//! | `device` | The system calls that mount and unmount, which need Linux |
-//! | `mount` | A mount and the thread that serves it |
+//! | `disk` | One disk, and whether it has power |
+//! | `fuse` | The mount through which a node reaches the files, which needs Linux |
 //!
 //! Without `/dev/fuse` or the permission to mount, a power loss only kills all nodes at once, and the page cache
 //! survives. [`Disks::real`] distinguishes the two cases.
 
-#[cfg_attr(not(target_os = "linux"), path = "no_device.rs")]
-mod device;
+// Without FUSE, nothing reads or writes the files.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))]
+
+mod disk;
 mod files;
-mod mount;
-mod wire;
+#[cfg_attr(not(target_os = "linux"), path = "no_fuse.rs")]
+mod fuse;
 
 use std::io;
 use std::path::Path;
 
 use crate::rng::Rng;
-use mount::Disk;
+use disk::Disk;
 
 /// The disks of all nodes.
 #[derive(Debug)]
