@@ -16,10 +16,10 @@ fn broker_settings_do_not_depend_on_the_encoding() {
         std::fs::write(scratch.join("file"), bytes).expect("the directory is writable");
         KafkaSettings::read(&scratch.join("file"))
     };
-    let latin1 = text.chars().map(|it| u8::try_from(it).expect("ISO 8859-1")).collect();
-    for bytes in [format!("\u{feff}{text}").into(), text.replace('\n', "\r").into(), utf16(text), latin1] {
+    for bytes in [format!("\u{feff}{text}").into(), text.replace('\n', "\r").into(), utf16(text)] {
         assert_eq!(read(&bytes), Ok(KafkaSettings::parse(text)), "{bytes:x?}");
     }
+    assert!(read(b"a=1\nbroker.rack=z\xfcrich").is_err_and(|error| error.contains("file: line 2 is not UTF-8")));
     assert!(read(b"a=1\nlog.dirs=C:\\users").is_err_and(|error| error.contains(r"line 2 has a \u")));
 }
 

@@ -17,7 +17,7 @@ mod encoding;
 mod escape;
 pub mod json;
 
-pub use encoding::{NotText, UTF8_BOM, decode, is_utf16};
+pub use encoding::{NotText, UTF8_BOM, decode, has_utf16_bom};
 pub use escape::escape;
 
 /// Splits text at LF, CRLF and CR. Removes each line's indentation, including invisible characters such as the byte

@@ -21,32 +21,46 @@ fn little_endian(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
+fn big_endian(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_be_bytes).collect()
+}
+
 #[test]
-fn unicode_encodings_give_the_same_text() {
+fn utf8_and_marked_utf16_give_the_same_text() {
     let marked = format!("\u{feff}{TEXT}");
-    let mut files: Vec<Vec<u8>> = Vec::new();
-    for text in [TEXT, &marked] {
-        files.extend([text.into(), little_endian(text), text.encode_utf16().flat_map(u16::to_be_bytes).collect()]);
-    }
-    files.push(marked.chars().flat_map(|it| u32::from(it).to_le_bytes()).collect());
-    files.push(marked.chars().flat_map(|it| u32::from(it).to_be_bytes()).collect());
-    files.push(format!("{TEXT}\u{1a}").into());
-    for file in files {
-        assert_eq!(decode(&file).as_deref(), Ok(TEXT), "{file:x?}");
+    let ended = format!("{TEXT}\u{1a}");
+    for file in [TEXT.as_bytes(), marked.as_bytes(), ended.as_bytes(), &little_endian(&marked), &big_endian(&marked)] {
+        assert_eq!(decode(file).as_deref(), Ok(TEXT), "{file:x?}");
     }
 }
 
 #[test]
-fn latin1_line_does_not_affect_the_other_lines() {
-    assert_eq!(decode(b"# f\xfcr 5 \x80\nname=\xc3\xbc").as_deref(), Ok("# für 5 €\nname=ü"));
+fn unmarked_utf16_and_utf32_are_rejected() {
+    let mut files = vec![little_endian(TEXT), big_endian(TEXT)];
+    for text in [TEXT, &format!("\u{feff}{TEXT}")] {
+        files.push(text.chars().flat_map(|it| u32::from(it).to_le_bytes()).collect());
+        files.push(text.chars().flat_map(|it| u32::from(it).to_be_bytes()).collect());
+    }
+    for file in files {
+        assert_eq!(decode(&file), Err(NotText::Nul(1)), "{file:x?}");
+    }
+}
+
+#[test]
+fn latin1_is_rejected_with_its_line() {
+    assert_eq!(decode(b"name=\xc3\xbc\r\n# f\xfcr 5 \x80\n"), Err(NotText::InvalidUtf8(2)));
+    assert_eq!(decode(b"\xef\xbb\xbfa\rb\n\xfc"), Err(NotText::InvalidUtf8(3)));
+}
+
+#[test]
+fn nul_is_rejected_anywhere_in_a_file() {
+    assert_eq!(decode(("a=1\n".repeat(5_000) + "\0").as_bytes()), Err(NotText::Nul(5_001)));
+    assert_eq!(decode("\u{feff}a=1\n\0".as_bytes()), Err(NotText::Nul(2)));
 }
 
 #[test]
 fn mixed_encodings_are_rejected() {
-    let utf16 = little_endian("\u{feff}a=1\n");
-    for appended in ["b=2\n", "b=22\n", "b=22\r\n"] {
-        assert_eq!(decode(&[&utf16, appended.as_bytes()].concat()), Err(NotText::Malformed("UTF-16")));
-    }
+    assert_eq!(decode(&[&little_endian("\u{feff}a=1\n")[..], b"b=22\n"].concat()), Err(NotText::InvalidUtf16));
     assert_eq!(decode(&[b"a=1\r\n", &little_endian("b=2")[..]].concat()), Err(NotText::Nul(2)));
 }
 

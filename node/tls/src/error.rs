@@ -48,6 +48,8 @@ pub(crate) enum StoreError {
     TooLarge(PathBuf, u64),
     #[error("it is not PEM, PKCS12, JKS or JCEKS; PEM text starts with -----BEGIN")]
     UnknownFormat,
+    #[error("it is not PEM, PKCS12, JKS or JCEKS; if it is meant to be PEM, {0}")]
+    NotText(tidelog_text::NotText),
     #[error("a PEM block has no END line; copy the whole file again")]
     UnfinishedPem,
     #[error("a PEM block is not valid Base64; copy the file again")]

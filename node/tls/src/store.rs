@@ -179,7 +179,7 @@ fn open(source: &Source) -> Result<Store, StoreError> {
         // The second are the replacement characters of a build tool that copied a JKS store as text.
         [SEQUENCE, 0x80..=0x84, ..] | [0xef, 0xbf, 0xbd, ..] => Err(StoreError::Damaged),
         _ => {
-            let text = tidelog_text::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
+            let text = tidelog_text::decode(bytes).map_err(StoreError::NotText)?;
             if pem::blocks(&text).next().is_none() {
                 return Err(StoreError::UnknownFormat);
             }

@@ -25,7 +25,7 @@ fn sets_cli(text: &str) -> bool {
     ["SET", "CLI"].iter().all(|wanted| words.next().is_some_and(|word| word.eq_ignore_ascii_case(wanted)))
 }
 
-/// Decodes a file in any encoding that editors use, and converts its line ends to LF.
+/// Decodes a file with [`tidelog_text::decode`], and converts its line ends to LF.
 pub fn decode(file: &[u8]) -> Result<String, tidelog_text::NotText> {
     Ok(tidelog_text::decode(file)?.replace("\r\n", "\n").replace('\r', "\n"))
 }

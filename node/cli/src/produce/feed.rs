@@ -16,7 +16,7 @@ use std::time::Duration;
 use clap::Args;
 use rustix::event::{PollFd, PollFlags, poll};
 use tidelog_service::{limits, warn};
-use tidelog_text::{UTF8_BOM, is_utf16};
+use tidelog_text::{UTF8_BOM, has_utf16_bom};
 use tokio::sync::mpsc;
 
 use super::ProduceArgs;
@@ -285,7 +285,7 @@ fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>, is_first: bool) -> io
     if is_first {
         if line.starts_with(UTF8_BOM) {
             line.drain(..UTF8_BOM.len());
-        } else if is_utf16(line) {
+        } else if has_utf16_bom(line) {
             warn!(
                 "the input appears to be UTF-16, so the records will be garbled: convert it with \
                  `iconv -f UTF-16 -t UTF-8`"

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tidelog_client::{Consumed, Record};
 use tidelog_service::warn;
-use tidelog_text::{UTF8_BOM, is_utf16};
+use tidelog_text::{UTF8_BOM, has_utf16_bom};
 
 use super::ProduceArgs;
 use super::feed::Feed;
@@ -105,7 +105,7 @@ impl<'a> Parser<'a> {
     }
 
     fn parse_export(&mut self, line: &[u8]) -> Result<Input, String> {
-        if is_utf16(line) {
+        if has_utf16_bom(line) {
             return Err("is UTF-16: convert the input with `iconv -f UTF-16 -t UTF-8`".to_owned());
         }
         if line.windows(3).any(|bytes| bytes == b"}\r{") {

@@ -44,6 +44,8 @@ pub enum ArchiveError {
     Damaged(io::Error),
     #[error("its entry {0:?} {1}: ask the author for an archive from `tidelog plugin pack`")]
     Entry(PathBuf, &'static str),
+    #[error("its entry {0:?} is not text: {1}")]
+    NotText(PathBuf, tidelog_text::NotText),
     #[error("it has more than {ENTRIES_MAX} files and directories, which is the limit for a plugin")]
     TooManyEntries,
     #[error("it unpacks to more than {BYTES_MAX} bytes, which is the limit for a plugin")]
@@ -93,8 +95,7 @@ pub fn inspect(archive: impl Read) -> Result<Contents, ArchiveError> {
         let has_jars = files.iter().any(|path| path.extension().is_some_and(|extension| extension == "jar"));
         return Err(if has_jars { ArchiveError::Java } else { ArchiveError::NoManifest });
     };
-    let text =
-        tidelog_text::decode(&bytes).map_err(|_| ArchiveError::Entry(root.join(MANIFEST_FILE), "is not text"))?;
+    let text = tidelog_text::decode(&bytes).map_err(|error| ArchiveError::NotText(root.join(MANIFEST_FILE), error))?;
     Ok(Contents { manifest: manifest::parse(&text)?, root, files, directories })
 }
 

@@ -100,10 +100,7 @@ impl Cursor {
             return Ok(None);
         }
         let chunk = bytes.slice(known..);
-        if self.is_unread()
-            && chunk.first().map_or(self.start > 0, |first| *first == 0)
-            && !tidelog_text::is_utf16(&chunk)
-        {
+        if self.is_unread() && chunk.first().map_or(self.start > 0, |first| *first == 0) {
             return Ok(Some(self.skip_hole(&chunk)));
         }
         let split = self.splitter.split(chunk, self.is_unread(), has_ended);

@@ -83,7 +83,7 @@ impl Splitter {
         if was_skipping && !self.is_skipping {
             ranges.remove(0);
         }
-        let is_utf16 = is_first && tidelog_text::is_utf16(&chunk);
+        let is_utf16 = is_first && tidelog_text::has_utf16_bom(&chunk);
         Split::Lines(Lines { chunk, ranges, bytes, is_utf16, is_too_long: self.is_skipping && !was_skipping })
     }
 }
