@@ -63,15 +63,31 @@ fn spreadsheets_do_not_change_a_comparison() {
     let plain = "allow_data_loss,seed,verdict,unavailable_ms,bytes\ntrue,1,pass,1200.500,1500\n\
                  true,2,expectation,4.125,2000\ntrue,3,vacuous,9.000,9\nfalse,1,pass,,7\n";
     let saved = [
-        "sep=;\r\nBytes;Unavailable (ms);Verdict;Seed;Allow data loss;\r\n1.500;1.200,5;pass;1;TRUE;\r\n\
-         2.000;4,125;expectation;2;TRUE;\r\n;;;;;\r\n9;9;vacuous;3;TRUE;\r\n7;;pass;1;FALSE;",
+        "sep=;\r\nBytes;Unavailable (ms);Verdict;Seed;Allow data loss;\r\n1500;1200.5;pass;1;TRUE;\r\n\
+         2000;4.125;expectation;2;TRUE;\r\n;;;;;\r\n9;9;vacuous;3;TRUE;\r\n7;;pass;1;FALSE;",
         "Results\n\nallow_data_loss,seed,verdict,unavailable_ms,bytes,note\nfalse,1,pass,,7,\"a \"\"b\"\",\nc\"\n\
-         true,2.0,expectation,4.125,2E+03,\ntrue,1,pass, \"1,200.5\",\"1,500\",\n",
+         true,2.0,expectation,4.125,2E+03,\ntrue,1,pass,\"1200.5\", 1500,\n",
     ];
     for text in saved {
         let csv = differences_csv(&compare(plain, text));
         assert!(csv.contains(",unavailable_ms,2,0,,,602.3125,602.3125,equal\n"), "{csv}");
         assert!(csv.contains(",bytes,2,0,,,1750,1750,equal\n") && csv.contains(",bytes,1,0,,,7,7,equal\n"), "{csv}");
+    }
+}
+
+#[test]
+fn decimal_commas_and_thousands_separators_are_refused() {
+    for (cells, expected) in [
+        ("4,125;1", "`4,125` in the column `unavailable_ms`: expected a number with a decimal point"),
+        ("1.200,5;1", "`1.200,5` in the column `unavailable_ms`: expected a number with a decimal point"),
+        ("1,200.5;1", "`1,200.5` in the column `unavailable_ms`: expected a number with a decimal point"),
+        ("1;1,500", "`1,500` in the column `bytes`: expected a whole number"),
+        ("1;1.500", "`1.500` in the column `bytes`: expected a whole number"),
+        ("1;2.000", "`2.000` in the column `bytes`: expected a whole number"),
+    ] {
+        let text = format!("seed;verdict;unavailable_ms;bytes\r\n\r\n1;pass;{cells}");
+        let message = Folder::parse("a", &text).expect_err(cells).to_string();
+        assert!(message.contains(&format!("line 3: invalid value {expected}")), "{message}");
     }
 }
 

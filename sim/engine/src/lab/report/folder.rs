@@ -15,6 +15,9 @@ use crate::scenario::lab::measures::Measure;
 const LISTED_MAX: usize = 8;
 /// Spreadsheets keep 15 digits of a number.
 const EXACT_MAX: f64 = 1e15;
+const EXPECTED_COUNT: &str = "expected a whole number without a unit or thousands separators, such as `1200`";
+const EXPECTED_DURATION: &str =
+    "expected a number with a decimal point, and without a unit or thousands separators, such as `1200.5`";
 
 /// The reason that results cannot be read or compared.
 #[derive(Debug)]
@@ -62,7 +65,7 @@ impl Folder {
             for (position, header) in rows.iter().enumerate() {
                 if let Some(columns) = Columns::find(header)? {
                     let runs: Vec<Row> = rows[position + 1..].iter().map(|row| columns.padded(row)).collect();
-                    return Self::read_in_any_locale(name, &columns, &runs);
+                    return Self::read(name, &columns, &runs);
                 }
             }
         }
@@ -70,20 +73,7 @@ impl Folder {
         Err(CompareError::new(0, message.to_owned()))
     }
 
-    /// Reads the rows with the one decimal mark that suits all of them. `1,234` suits both, but the lab writes
-    /// durations with decimals, so a mark in a duration is a decimal mark unless another cell rules that out.
-    fn read_in_any_locale(name: &str, columns: &Columns<'_>, rows: &[Row]) -> Result<Self, CompareError> {
-        let mut durations = String::new();
-        for (_, column) in columns.measures.iter().filter(|(measure, _)| measure.is_duration()) {
-            rows.iter().filter_map(|row| row.cells.get(*column)).for_each(|cell| durations += cell);
-        }
-        let marks = if durations.contains(',') && !durations.contains('.') { [',', '.'] } else { ['.', ','] };
-        Self::read(name, columns, rows, marks[0]).or_else(|first| {
-            Self::read(name, columns, rows, marks[1]).map_err(|last| if last.line > first.line { last } else { first })
-        })
-    }
-
-    fn read(name: &str, columns: &Columns<'_>, rows: &[Row], mark: char) -> Result<Self, CompareError> {
+    fn read(name: &str, columns: &Columns<'_>, rows: &[Row]) -> Result<Self, CompareError> {
         let mut folder = Self { name: tidelog_text::escape(name).into(), samples: Vec::new(), identities: Vec::new() };
         for row in rows {
             // Files that were joined repeat their header.
@@ -91,8 +81,8 @@ impl Folder {
                 continue;
             }
             columns.check_width(row)?;
-            let seed = columns.seed(row, mark)?;
-            let identity = columns.identity(row, mark);
+            let seed = columns.seed(row)?;
+            let identity = columns.identity(row);
             let point = folder.position(&identity).unwrap_or(folder.samples.len());
             if point == folder.samples.len() {
                 folder.samples.push(Sample { settings: columns.settings(row), runs: Vec::new() });
@@ -103,7 +93,7 @@ impl Folder {
                 let problem = "occurs twice at one point; remove one row, or restore the columns of the swept keys";
                 return Err(CompareError::new(row.line, format!("the seed {seed} {problem}")));
             };
-            sample.runs.insert(position, (seed, columns.values(row, mark)?));
+            sample.runs.insert(position, (seed, columns.values(row)?));
         }
         if folder.samples.is_empty() {
             return Err(CompareError::new(0, "the file has no runs; run `tidelog-sim lab` again".to_owned()));
@@ -284,15 +274,15 @@ impl<'a> Columns<'a> {
         )
     }
 
-    fn seed(&self, row: &Row, mark: char) -> Result<u64, CompareError> {
+    fn seed(&self, row: &Row) -> Result<u64, CompareError> {
         let cell = &row.cells[self.seed];
-        match (cell.parse(), spreadsheet::number(cell, mark)) {
+        match (cell.parse(), spreadsheet::whole_number(cell)) {
             (Ok(seed), _) => Ok(seed),
             (_, Some(seed)) if seed >= EXACT_MAX => {
                 Err(self.invalid(row, self.seed, "a spreadsheet has rounded it; use the file that `lab` wrote"))
             }
-            (_, Some(seed)) if seed.fract() == 0.0 => Ok(seed as u64),
-            _ => Err(self.invalid(row, self.seed, "expected a whole number; remove the row if it is not a run")),
+            (_, Some(seed)) => Ok(seed as u64),
+            _ => Err(self.invalid(row, self.seed, &format!("{EXPECTED_COUNT}; remove the row if it is not a run"))),
         }
     }
 
@@ -301,11 +291,10 @@ impl<'a> Columns<'a> {
     }
 
     /// Returns the swept keys and values in a form that a spreadsheet does not change.
-    fn identity(&self, row: &Row, mark: char) -> Vec<String> {
+    fn identity(&self, row: &Row) -> Vec<String> {
         let mut identity = Vec::new();
         for (key, value) in self.settings(row) {
-            let number = spreadsheet::number(&value, mark).or_else(|| spreadsheet::number(&value, '.'));
-            let value = match number {
+            let value = match spreadsheet::number(&value) {
                 Some(number) if number < EXACT_MAX => number.to_string(),
                 _ if matches!(value.to_lowercase().as_str(), "true" | "false") => value.to_lowercase(),
                 _ => value,
@@ -317,7 +306,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Returns the value of each measure. A run has none unless it passed or failed an expectation.
-    fn values(&self, row: &Row, mark: char) -> Result<Vec<Option<u64>>, CompareError> {
+    fn values(&self, row: &Row) -> Result<Vec<Option<u64>>, CompareError> {
         let mut values = vec![None; Measure::ALL.len()];
         match row.cells[self.verdict].to_lowercase().as_str() {
             "pass" | "expectation" => {}
@@ -327,13 +316,17 @@ impl<'a> Columns<'a> {
             _ => return Err(self.invalid(row, self.verdict, "expected a verdict, such as `pass`")),
         }
         for &(measure, column) in &self.measures {
-            values[measure as usize] = match spreadsheet::number(&row.cells[column], mark) {
-                None if row.cells[column].is_empty() => None,
-                Some(millis) if measure.is_duration() => Some((millis * 1_000.0).round() as u64),
-                Some(count) if count.fract() == 0.0 => Some(count as u64),
-                Some(_) => return Err(self.invalid(row, column, "expected a whole number")),
-                None => return Err(self.invalid(row, column, "expected a number without a unit, or an empty field")),
+            let cell = &row.cells[column];
+            if cell.is_empty() {
+                continue;
+            }
+            let value = if measure.is_duration() {
+                let millis = spreadsheet::number(cell).ok_or_else(|| self.invalid(row, column, EXPECTED_DURATION))?;
+                (millis * 1_000.0).round()
+            } else {
+                spreadsheet::whole_number(cell).ok_or_else(|| self.invalid(row, column, EXPECTED_COUNT))?
             };
+            values[measure as usize] = Some(value as u64);
         }
         Ok(values)
     }

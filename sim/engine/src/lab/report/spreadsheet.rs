@@ -1,4 +1,4 @@
-//! Reads CSV as spreadsheets save it: with any usual separator, and with the numbers of any usual locale.
+//! Reads CSV as spreadsheets save it: with any usual separator, but only with decimal points.
 
 /// The separators of fields, in the order in which they are tried.
 pub(super) const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -47,15 +47,19 @@ fn unguarded(cell: &str) -> &str {
     cell.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@'])).unwrap_or(cell)
 }
 
-/// Parses a number that is not negative. It may have an exponent, and its whole digits may be in groups of three.
-pub(super) fn number(cell: &str, decimal_mark: char) -> Option<f64> {
-    let (whole, fraction) = cell.split_once(decimal_mark).unwrap_or((cell, ""));
-    let groups: Vec<&str> = whole.split([',', '.', ' ', '\'', '’', '\u{a0}', '\u{202f}']).collect();
-    let starts_well = (1..=3).contains(&groups[0].len()) && !groups[0].starts_with('0');
-    let is_grouped_well = groups.len() == 1 || (starts_well && groups[1..].iter().all(|group| group.len() == 3));
-    if !is_grouped_well || !cell.starts_with(|first: char| first.is_ascii_digit()) {
+/// Parses a number that is not negative. It may have a decimal point and an exponent.
+pub(super) fn number(cell: &str) -> Option<f64> {
+    if !cell.starts_with(|first: char| first.is_ascii_digit()) {
         return None;
     }
-    let point = if fraction.is_empty() { "" } else { "." };
-    format!("{}{point}{fraction}", groups.concat()).parse().ok().filter(|number| *number < u64::MAX as f64)
+    cell.parse().ok().filter(|number| *number < u64::MAX as f64)
+}
+
+/// Parses a [`number`] without a fraction, such as `2`, `2.0` or `2E+03`.
+pub(super) fn whole_number(cell: &str) -> Option<f64> {
+    // `2.000` is two thousand in many locales.
+    if cell.ends_with(".000") {
+        return None;
+    }
+    number(cell).filter(|number| number.fract() == 0.0)
 }
