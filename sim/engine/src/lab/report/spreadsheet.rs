@@ -1,7 +1,7 @@
 //! Reads CSV as spreadsheets save it: with any usual separator, but only with decimal points.
 
 /// The separators of fields, in the order in which they are tried.
-pub(super) const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
+pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
 
 /// A row and its first line, from 1.
 #[derive(Debug)]
@@ -11,33 +11,22 @@ pub(super) struct Row {
 }
 
 /// Splits text into rows of trimmed cells, and leaves out the empty rows.
-pub(super) fn rows(text: &str, separator: char) -> Vec<Row> {
-    let text = text.replace("\r\n", "\n").replace('\r', "\n") + "\n";
+pub(super) fn rows(text: &str, separator: u8) -> Vec<Row> {
+    // The reader counts only LF as a line end.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut reader =
+        csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
     let mut rows = Vec::new();
-    let mut line = 1;
-    let mut row = Row { line, cells: Vec::new() };
-    let mut cell = String::new();
-    let mut is_quoted = false;
-    let mut characters = text.chars();
-    while let Some(character) = characters.next() {
-        line += usize::from(character == '\n');
-        let is_last = characters.as_str().is_empty();
-        if character == '"' && is_quoted && characters.as_str().starts_with('"') {
-            cell.extend(characters.next());
-        } else if character == '"' && (is_quoted || cell.trim().is_empty()) {
-            is_quoted = !is_quoted;
-        } else if (is_quoted && !is_last) || (character != separator && character != '\n') {
-            cell.push(character);
-        } else {
-            row.cells.push(unguarded(cell.trim()).to_owned());
-            cell.clear();
-            if character == '\n' {
-                let ended = std::mem::replace(&mut row, Row { line, cells: Vec::new() });
-                if !ended.cells.iter().all(String::is_empty) {
-                    rows.push(ended);
-                }
-            }
+    for record in reader.records() {
+        let record = record.expect("the text is UTF-8, and rows may have any width");
+        let cells: Vec<String> = record.iter().map(|cell| unguarded(cell.trim()).to_owned()).collect();
+        if cells.iter().all(String::is_empty) {
+            continue;
         }
+        // A record's position is before the empty lines that the reader has skipped.
+        let start = record.position().expect("the reader sets the position");
+        let skipped = text.as_bytes()[start.byte() as usize..].iter().take_while(|byte| **byte == b'\n').count();
+        rows.push(Row { line: start.line() as usize + skipped, cells });
     }
     rows
 }
