@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use tidelog_broker::membership::PeerAddress;
-use tidelog_broker::peer_links::{Backoff, Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
+use tidelog_broker::peer_links::{Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
 use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::id::{Index, RaftGroupId, ReplicaId};
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::{Duration, Instant};
@@ -110,8 +111,8 @@ struct Link {
 
 impl Link {
     fn new() -> Self {
-        let backoff = Backoff::new(1, Duration::from_millis(10), Duration::from_secs(1));
-        Self { dial: Dial::new(backoff, Mutants::default()), now: Instant(0) }
+        let backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
+        Self { dial: Dial::new(backoff, 1, Mutants::default()), now: Instant(0) }
     }
 
     fn step(&mut self, input: DialInput) -> Vec<DialEffect> {

@@ -19,6 +19,7 @@ use super::authenticator::{Authenticator, KeyCache, Progress};
 use super::limits;
 pub(super) use stream::{GroupApi, RequestTag};
 use stream::{Session, Stream};
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::collections::VecMap;
 use tidelog_protocol::kafka::messages::ApiVersionsResponse;
 use tidelog_protocol::kafka::{ApiKey, ErrorCode, RequestBody, ResponseBody, SUPPORTED, decode_response};
@@ -106,7 +107,7 @@ struct Connection {
 pub(super) struct Connections {
     client_id: String,
     request_timeout: Duration,
-    retry_backoff: Duration,
+    backoff: Backoff,
     mutants: Mutants,
     rng: Rng,
     last_conn: u64,
@@ -123,7 +124,7 @@ impl Connections {
         Self {
             client_id: config.client_id.clone(),
             request_timeout: config.request_timeout,
-            retry_backoff: config.retry_backoff,
+            backoff: Backoff::new(config.retry_backoff, limits::BACKOFF_MAX.max(config.retry_backoff)),
             mutants: config.mutants,
             rng: Rng::stream(config.seed, &[super::STREAM_BACKOFF]),
             last_conn: 0,
@@ -472,9 +473,8 @@ impl Connections {
             (connection.rejection, connection.not_before) = (Some(rejection.clone()), now + limits::REJECTION_TTL);
         } else if !was_idle {
             connection.failures = connection.failures.saturating_add(1);
-            let doubled = self.retry_backoff.0.saturating_mul(1 << (connection.failures - 1).min(10));
-            let backoff = doubled.min(limits::BACKOFF_MAX.0).max(self.retry_backoff.0);
-            connection.not_before = now + Duration(backoff) + Duration(self.rng.below(backoff / 4 + 1));
+            let delay = self.backoff.delay_after(connection.failures);
+            connection.not_before = now + delay + Duration(self.rng.below(delay.0 / 4 + 1));
         }
         for sent in stream.in_flight {
             if sent.tag != RequestTag::Handshake {

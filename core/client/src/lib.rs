@@ -35,7 +35,6 @@ mod api;
 mod application;
 mod assignors;
 mod authenticator;
-mod backoff;
 pub mod call;
 mod call_set;
 mod calls;

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::api::{Config, Effect, Rejection, RetriableError};
-use super::backoff::Backoff;
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::limits;
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::collections::{CollectTree, VecMap};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::{LeaderIdAndEpoch, MetadataRequest, MetadataRequestTopic, MetadataResponse};
@@ -35,7 +35,9 @@ struct Topic {
 
 #[derive(Debug)]
 pub(super) struct Metadata {
+    /// Constant, unless the application raises its maximum.
     pub(super) backoff: Backoff,
+    backoff_rng: Rng,
     /// The number of refreshes since one has found a new leader, or since the cache has expired.
     attempts: u32,
     age_max: Duration,
@@ -111,7 +113,8 @@ impl BrokerRotation {
 impl Metadata {
     pub(super) fn new(config: &Config) -> Self {
         Self {
-            backoff: Backoff::new(config, super::STREAM_METADATA),
+            backoff: Backoff::new(config.retry_backoff, config.retry_backoff),
+            backoff_rng: Rng::stream(config.seed, &[super::STREAM_BACKOFF, super::STREAM_METADATA]),
             attempts: 0,
             age_max: config.metadata_max_age,
             auto_create: config.allow_auto_topic_creation,
@@ -379,7 +382,7 @@ impl Metadata {
             }
             _ => self.needed = true,
         }
-        self.not_before = now + self.backoff.after(self.attempts).max(delay_min);
+        self.not_before = now + self.backoff.varied_delay_after(self.attempts, &mut self.backoff_rng).max(delay_min);
     }
 
     /// Merges a Metadata response into the cache. Admin calls pass their responses here too.

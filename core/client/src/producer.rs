@@ -23,14 +23,15 @@ use bytes::Bytes;
 use super::api::{
     CallId, Config, Failure, Outcome, Record, Rejection, RetriableError, concerns_records, depends_on_records,
 };
-use super::backoff::Backoff;
 use super::limits;
 use super::metadata::Metadata;
 use super::partitioner::Partitioner;
 use super::settle::{Disposition, Reply, classify};
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Builder, Compressor};
+use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Instant, Timestamp};
 use transaction::TransactionScope;
 
@@ -140,7 +141,9 @@ pub(super) enum Hold {
 #[derive(Debug)]
 pub(super) struct Producer {
     config: Config,
+    /// Constant, unless the application raises its maximum.
     pub(super) backoff: Backoff,
+    backoff_rng: Rng,
     compressor: Compressor,
     in_flight_max: usize,
     queues: BTreeMap<TopicPartition, Queue>,
@@ -162,7 +165,8 @@ impl Producer {
         Self {
             in_flight_max: config.max_in_flight.clamp(1, window),
             config: config.clone(),
-            backoff: Backoff::new(config, super::STREAM_PRODUCER),
+            backoff: Backoff::new(config.retry_backoff, config.retry_backoff),
+            backoff_rng: Rng::stream(config.seed, &[super::STREAM_BACKOFF, super::STREAM_PRODUCER]),
             compressor: Compressor::default(),
             queues: BTreeMap::new(),
             unassigned: BTreeMap::new(),
@@ -465,7 +469,7 @@ impl Producer {
                 let detail = if broken { format!("{SEQUENCE_BROKEN} ({message})") } else { message };
                 batch.last_error = Some((error, detail));
                 queue.draining |= broken;
-                queue.retry_at = now + self.backoff.after(batch.attempts);
+                queue.retry_at = now + self.backoff.varied_delay_after(batch.attempts, &mut self.backoff_rng);
                 batch.entries.is_empty() || batch.attempts > self.config.retries
             }
             Disposition::Rejected { error, .. } if batch.entries.len() > 1 && splits(error) => {

@@ -80,7 +80,7 @@ pub use tidelog_client::link;
 use std::fmt;
 
 use tidelog_client as client;
-use tidelog_protocol::{collections, id, kafka, mutants, rng, time};
+use tidelog_protocol::{backoff, collections, id, kafka, mutants, rng, time};
 use tidelog_spi::contract::{SourceOffset, SourcePartition};
 
 /// The source offset of each source partition.

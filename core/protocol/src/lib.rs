@@ -1,7 +1,7 @@
 //! The Kafka wire protocol, and the types that the tidelog broker, client and Connect worker share.
 //!
 //! [`kafka`] encodes and decodes requests, responses and record batches. The other modules define identifiers, time,
-//! limits, feature levels, the deterministic random number generator and the simulator's planted bugs.
+//! backoffs, limits, feature levels, the deterministic random number generator and the simulator's planted bugs.
 //!
 //! ```
 //! use tidelog_protocol::kafka::messages::DeleteGroupsRequest;
@@ -26,6 +26,7 @@
 // Integer arithmetic gives the same result on every machine.
 #![warn(clippy::float_arithmetic)]
 
+pub mod backoff;
 pub mod collections;
 pub mod id;
 pub mod kafka;

@@ -1,12 +1,12 @@
 //! The schemas that an engine needs. At most one request is in flight, and an outage is retried for ever.
 
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_schemas::client::{Client, Expiry, Query, Request, Response};
 use tidelog_sql::format::{ClientRegistry, Lookup, Registry};
 
 /// The backoff doubles with each consecutive outage.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 #[derive(Debug)]
 enum Phase {
@@ -24,7 +24,7 @@ pub struct Schemas {
     /// The time for the cache. It stands still while a record waits, so that nothing expires for that record.
     now: Instant,
     has_waited: bool,
-    backoff: Duration,
+    backoff: Backoff,
     outage: Option<String>,
 }
 
@@ -32,7 +32,7 @@ impl Schemas {
     /// Creates an empty cache. Without a registry, every lookup is refused.
     pub fn new(has_registry: bool) -> Self {
         let client = has_registry.then(|| Client::new(Expiry::doubting()));
-        Self { client, phase: Phase::Idle, now: Instant(0), has_waited: false, backoff: BACKOFF_MIN, outage: None }
+        Self { client, phase: Phase::Idle, now: Instant(0), has_waited: false, backoff: BACKOFF, outage: None }
     }
 
     /// Empties the cache, which then believes the second response that an id does not exist. That suits a reader that
@@ -66,11 +66,10 @@ impl Schemas {
         let received = client.receive(request, result, millis(now));
         self.outage = received.clone().err().filter(|outage| !outage.is_doubt).map(|outage| outage.message);
         if received.is_err() {
-            self.phase = Phase::Backoff(now + self.backoff);
-            self.backoff = Duration(self.backoff.0 * 2).min(BACKOFF_MAX);
+            self.phase = Phase::Backoff(now + self.backoff.fail());
         } else {
             self.phase = Phase::Idle;
-            self.backoff = BACKOFF_MIN;
+            self.backoff.reset();
         }
     }
 

@@ -6,33 +6,11 @@
 
 use std::net::SocketAddr;
 
+use crate::backoff::Backoff;
 use crate::membership::PeerAddress;
 use crate::mutants::{Mutant, Mutants};
 use crate::rng::Rng;
-use crate::time::{Duration, Instant};
-
-/// Exponential backoff with jitter.
-#[derive(Debug)]
-pub struct Backoff {
-    rng: Rng,
-    min: Duration,
-    max: Duration,
-    delay: Duration,
-}
-
-impl Backoff {
-    /// Creates a backoff that doubles from `min` to `max`.
-    pub fn new(seed: u64, min: Duration, max: Duration) -> Self {
-        Self { rng: Rng::stream(seed, &[]), min, max, delay: min }
-    }
-
-    /// Returns the next pause.
-    pub fn pause(&mut self) -> Duration {
-        let longest = self.delay.0;
-        self.delay = Duration(2 * longest).min(self.max);
-        Duration(self.rng.between(longest / 2, longest))
-    }
-}
+use crate::time::Instant;
 
 /// The reason that a connection failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -129,6 +107,7 @@ pub struct Dial {
     names: Vec<Name>,
     state: State,
     backoff: Backoff,
+    rng: Rng,
     tried: Vec<Target>,
     /// The first rejection of this round, or else its first failure.
     failure: Option<(PeerAddress, ConnectError)>,
@@ -138,10 +117,19 @@ pub struct Dial {
 }
 
 impl Dial {
-    /// Creates a link without addresses.
-    pub fn new(backoff: Backoff, mutants: Mutants) -> Self {
+    /// Creates a link without addresses. `seed` decides the jitter of its pauses.
+    pub fn new(backoff: Backoff, seed: u64, mutants: Mutants) -> Self {
         let state = State::Waiting(Instant::default());
-        Self { names: Vec::new(), state, backoff, tried: Vec::new(), failure: None, has_peer_connected: false, mutants }
+        Self {
+            names: Vec::new(),
+            state,
+            backoff,
+            rng: Rng::stream(seed, &[]),
+            tried: Vec::new(),
+            failure: None,
+            has_peer_connected: false,
+            mutants,
+        }
     }
 
     /// Returns when the host must deliver [`DialInput::Wake`].
@@ -175,10 +163,10 @@ impl Dial {
             (DialInput::Failed(error), State::Connected(address, since)) => {
                 let was_stable = now.since(*since) > self.backoff.max;
                 if was_stable {
-                    self.backoff.delay = self.backoff.min;
+                    self.backoff.reset();
                 }
                 out.push(DialEffect::Down { address: address.clone(), error, was_stable });
-                self.state = State::Waiting(now + self.backoff.pause());
+                self.state = State::Waiting(now + self.backoff.fail_with_jitter(&mut self.rng));
             }
             _ => {}
         }
@@ -267,6 +255,10 @@ impl Dial {
             (name.address.clone(), name.error.clone().unwrap_or_else(pending))
         });
         out.push(DialEffect::Down { address, error, was_stable: false });
-        self.state = State::Waiting(if self.has_peer_connected { now } else { now + self.backoff.pause() });
+        self.state = State::Waiting(if self.has_peer_connected {
+            now
+        } else {
+            now + self.backoff.fail_with_jitter(&mut self.rng)
+        });
     }
 }

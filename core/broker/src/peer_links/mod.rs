@@ -13,5 +13,5 @@ mod dial;
 mod outbox;
 
 pub use address_book::{AddressBook, Introduction};
-pub use dial::{Backoff, ConnectError, Dial, DialEffect, DialInput, Target};
+pub use dial::{ConnectError, Dial, DialEffect, DialInput, Target};
 pub use outbox::{Frame, Lane, Outbox};

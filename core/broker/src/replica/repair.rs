@@ -422,7 +422,7 @@ fn end_repair(replicas: &mut Replicas, group: RaftGroupId, cx: &mut Cx<'_>) {
     replica.repair.reported = false;
     replica.repair.transfers = 0;
     replica.repair.transfer_retry_ticks = 0;
-    replica.transfer.backoff = Default::default();
+    replica.transfer.failures = Default::default();
     let Some(copied) = replica.repair.copied.take() else { return };
     cx.out.event(Event::Sometimes(coverage::HEALED));
     cx.out.event(Event::Progress(format!("broker {} repaired {name}: {} copied", cx.config.node, bytes(copied))));

@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::mutants::{Mutant, Mutants};
@@ -32,7 +33,7 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a writer reads before it suspects that another one has fenced it and left a transaction open.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Writers that fence each other retry after a random delay below a bound, which doubles between these values.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 const URGENT_BACKOFF_MAX: Duration = Duration::from_millis(200);
 
 /// A key and its new value. `None` deletes the key.
@@ -85,7 +86,7 @@ pub struct Store {
     phase: Phase,
     /// The offset of a write that may have committed.
     in_doubt: Option<i64>,
-    backoff: Duration,
+    backoff: Backoff,
     demand: Demand,
     rng: Rng,
     problem: Problem,
@@ -105,7 +106,7 @@ impl Store {
             transactions,
             phase: Phase::Idle(Instant(0)),
             in_doubt: None,
-            backoff: BACKOFF.0,
+            backoff: BACKOFF,
             demand: Demand::None,
             rng,
             problem: Problem::default(),
@@ -152,7 +153,7 @@ impl Store {
 
     /// Ends the decision without a write.
     pub fn cancel(&mut self, now: Instant) {
-        self.phase = Phase::Idle(now + BACKOFF.0);
+        self.phase = Phase::Idle(now + BACKOFF.first);
     }
 
     /// Writes the marker at [`Table::position`] and the updates after it, atomically. [`Store::drive`] returns the
@@ -184,7 +185,8 @@ impl Store {
         if !matches!(self.phase, Phase::Committing(_))
             && self.in_doubt.take_if(|at| has_marker(&self.table, *at)).is_some()
         {
-            (self.backoff, written) = (BACKOFF.0, Some(Written::Committed));
+            self.backoff.reset();
+            written = Some(Written::Committed);
             self.problem.clear();
             if matches!(self.phase, Phase::ReadingBack) {
                 self.phase = Phase::Idle(now);
@@ -284,9 +286,9 @@ impl Store {
     }
 
     fn back_off(&mut self, now: Instant) {
-        let bound = if self.demand == Demand::Urgent { self.backoff.min(URGENT_BACKOFF_MAX) } else { self.backoff };
+        let delay = self.backoff.fail();
+        let bound = if self.demand == Demand::Urgent { delay.min(URGENT_BACKOFF_MAX) } else { delay };
         self.phase = Phase::Idle(now + Duration(self.rng.between(bound.0 / 4, bound.0)));
-        self.backoff = Duration(self.backoff.0 * 2).min(BACKOFF.1);
     }
 
     /// Returns when the store must be driven next. The table and the links have deadlines of their own.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tidelog_schemas::client::{Client, Expiry, Miss, Query, Registered, Request, Response};
 use tidelog_spi::mapping::MappingError;
 
+use crate::backoff::Backoff;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant};
 
 /// The backoff doubles with each consecutive outage.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// The reason that a key or value has not been converted.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,7 +40,7 @@ enum Phase {
 pub struct RegistryLink {
     client: Client,
     phase: Phase,
-    backoff: Duration,
+    backoff: Backoff,
     /// The failure of the last request.
     outage: Option<String>,
     mutants: Mutants,
@@ -50,7 +50,7 @@ impl RegistryLink {
     pub(super) fn new(latest_ms: Option<u64>, mutants: Mutants) -> Self {
         let mut expiry = Expiry::doubting();
         expiry.latest_ms = latest_ms;
-        Self { client: Client::new(expiry), phase: Phase::Idle, backoff: BACKOFF_MIN, outage: None, mutants }
+        Self { client: Client::new(expiry), phase: Phase::Idle, backoff: BACKOFF, outage: None, mutants }
     }
 
     pub(super) fn get(&mut self, query: &Query, now: Instant) -> Result<Arc<Registered>, ConvertError> {
@@ -94,11 +94,10 @@ impl RegistryLink {
         let received = self.client.receive(request, result, millis(now));
         self.outage = received.clone().err().filter(|outage| !outage.is_doubt).map(|outage| outage.message);
         if received.is_err() {
-            self.phase = Phase::Backoff(now + self.backoff);
-            self.backoff = Duration(self.backoff.0 * 2).min(BACKOFF_MAX);
+            self.phase = Phase::Backoff(now + self.backoff.fail());
         } else {
             self.phase = Phase::Idle;
-            self.backoff = BACKOFF_MIN;
+            self.backoff.reset();
         }
     }
 

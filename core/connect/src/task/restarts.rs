@@ -2,6 +2,7 @@
 
 use tidelog_spi::contract::Class;
 
+use crate::backoff::Backoff;
 use crate::client::Failure;
 use crate::kafka::ErrorCode;
 use crate::rng::Rng;
@@ -66,7 +67,7 @@ impl Restarts {
             Class::Config => CONFIG_TRIES,
             Class::Data | Class::Bug => DATA_TRIES,
         };
-        let pause = Duration(INITIAL_BACKOFF.0 << (self.failed - 1).min(16)).min(self.pause_max);
+        let pause = Backoff::new(INITIAL_BACKOFF, self.pause_max).delay_after(self.failed);
         // Jitter keeps tasks that failed together from restarting together.
         let pause = Duration(self.rng.between(pause.0 * 3 / 4, pause.0));
         (self.streak.1 < tries).then_some(pause)

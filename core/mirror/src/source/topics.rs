@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_client::{Failure, Operation, Outcome, Topic};
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
@@ -23,8 +24,7 @@ use crate::context::{Context, Subject, Timer};
 use crate::formats::TopicIds;
 
 /// The range of the delay before a topic that is not ready is checked again.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// The errors with which a cluster refuses a change of configs for good.
 const REFUSALS: [ErrorCode; 3] =
     [ErrorCode::TopicAuthorizationFailed, ErrorCode::PolicyViolation, ErrorCode::InvalidConfig];
@@ -115,7 +115,7 @@ enum Phase {
 pub(super) struct TopicSync {
     refresh: Timer,
     sync_configs: Timer,
-    backoff: Duration,
+    backoff: Backoff,
     phase: Phase,
     round: Round,
     /// The partition counts at the first pass, if discovery is disabled.
@@ -134,7 +134,7 @@ impl TopicSync {
         Self {
             refresh: Timer::at_least_once(config.refresh_topics),
             sync_configs: Timer::new(config.sync_configs),
-            backoff: BACKOFF_MIN,
+            backoff: BACKOFF,
             phase: Phase::Idle,
             round: Round::default(),
             frozen: None,
@@ -153,7 +153,7 @@ impl TopicSync {
     }
 
     pub(super) fn refresh_soon(&mut self, cx: &Context) {
-        self.refresh.fire_by(cx.clients.now.mono + self.backoff);
+        self.refresh.fire_by(cx.clients.now.mono + self.backoff.next_delay());
     }
 
     /// Returns all routes at the end of each pass. It must then be called again.
@@ -341,7 +341,7 @@ impl TopicSync {
                 }
                 Ok(_) => {}
                 // Another task may have been faster. If so, one of the next passes finds the topic ready.
-                Err(failure) if self.backoff < Duration::from_secs(1) && is_conflict(&failure) => {}
+                Err(failure) if self.backoff.next_delay() < Duration::from_secs(1) && is_conflict(&failure) => {}
                 // Without config sync, the configs of the target topic only make the checksums of copies stricter.
                 Err(Failure::Definite { .. })
                     if matches!(self.phase, Phase::ReadingConfigs)
@@ -410,10 +410,10 @@ impl TopicSync {
         cx.report(Subject::Retention, &Vec::from_iter(kept));
         cx.report(Subject::Configs, &Vec::from_iter(self.histories.iter().filter_map(refused_configs)));
         if is_complete {
-            self.backoff = BACKOFF_MIN;
+            self.backoff.reset();
         } else {
             self.refresh_soon(cx);
-            self.backoff = Duration(self.backoff.0 * 2).min(BACKOFF_MAX);
+            self.backoff.fail();
         }
         cx.report(Subject::Topics, &Vec::from_iter(self.failed.values().cloned()));
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_broker::membership::PeerAddress;
-use tidelog_broker::peer_links::{Backoff, ConnectError, Lane, Target};
+use tidelog_broker::peer_links::{ConnectError, Lane, Target};
+use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time;
 use tidelog_service::claim::PublicKey;
@@ -149,7 +150,11 @@ pub(super) async fn resolve(address: &PeerAddress) -> Result<Vec<SocketAddr>, Co
 
 pub(super) fn new_backoff() -> Backoff {
     let [min, max] = [PEER_RETRY_MIN, PEER_RETRY_MAX].map(|pause| time::Duration(pause.as_micros() as u64));
-    Backoff::new(u64::from_ne_bytes(random()), min, max)
+    Backoff::new(min, max)
+}
+
+pub(super) fn jitter_seed() -> u64 {
+    u64::from_ne_bytes(random())
 }
 
 fn timed_out<E>(_: E) -> ConnectError {

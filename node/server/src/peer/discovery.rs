@@ -6,10 +6,11 @@ use std::time::Duration;
 use tidelog_broker::effect::Input;
 use tidelog_broker::membership::PeerAddress;
 use tidelog_broker::peer_links::{ConnectError, Lane, Target};
+use tidelog_protocol::rng::Rng;
 use tidelog_service::{debug, warn};
 use tokio::time::sleep;
 
-use super::dialer::{self, Dialer, new_backoff};
+use super::dialer::{self, Dialer, jitter_seed, new_backoff};
 use super::hello::code;
 use super::registry::Registry;
 use crate::inbox::{Inbox, Message};
@@ -34,6 +35,7 @@ impl Discovery {
         }
         let address = self.address.to_string();
         let mut backoff = new_backoff();
+        let mut rng = Rng::stream(jitter_seed(), &[]);
         let mut last_reason = None;
         loop {
             let result = self.look_up().await;
@@ -54,7 +56,8 @@ impl Discovery {
                     last_reason = Some(reason);
                 }
             }
-            sleep(if is_member { MEMBER_RETRY } else { Duration::from_micros(backoff.pause().0) }).await;
+            sleep(if is_member { MEMBER_RETRY } else { Duration::from_micros(backoff.fail_with_jitter(&mut rng).0) })
+                .await;
         }
     }
 

@@ -16,7 +16,7 @@ use tidelog_service::{debug, info, warn};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::sleep;
 
-use super::dialer::{Dialer, new_backoff, resolve};
+use super::dialer::{Dialer, jitter_seed, new_backoff, resolve};
 use super::hello::code;
 use super::queue::Queue;
 use super::writer::send_queued;
@@ -59,7 +59,7 @@ impl Link {
         let to = self.dialer.to;
         let started = Instant::now();
         let now = || time::Instant(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
-        let mut dial = Dial::new(new_backoff(), Mutants::NONE);
+        let mut dial = Dial::new(new_backoff(), jitter_seed(), Mutants::NONE);
         let mut addresses = self.addresses.clone();
         let (reporter, mut lookups) = mpsc::unbounded_channel();
         let mut activity: Activity<'_> = Box::pin(pending());

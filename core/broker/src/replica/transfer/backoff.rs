@@ -1,6 +1,7 @@
 //! Spaces out the snapshot offers to a member whose transfers keep failing.
 
 use super::super::{Cx, Replicas};
+use crate::backoff::Backoff;
 use crate::collections::VecMap;
 use crate::event::Event;
 use crate::id::{RaftGroupId, ReplicaId};
@@ -15,9 +16,9 @@ const DAMAGED_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// For each member: the number of transfers that have failed in a row, and when the next may start.
 #[derive(Default, Debug)]
-pub(crate) struct Backoff(VecMap<ReplicaId, (u32, Instant)>);
+pub(crate) struct Failures(VecMap<ReplicaId, (u32, Instant)>);
 
-impl Backoff {
+impl Failures {
     pub(super) fn delays(&self, member: ReplicaId, now: Instant) -> bool {
         self.0.get(&member).is_some_and(|(_, until)| now < *until)
     }
@@ -34,8 +35,7 @@ impl Backoff {
     /// its own files.
     fn fail(&mut self, member: ReplicaId, pause_max: Duration, now: Instant) -> Option<Duration> {
         let earlier = self.0.get(&member).map_or(0, |(failures, _)| *failures);
-        let doublings = earlier.checked_sub(1);
-        let pause = doublings.map(|doublings| Duration(PAUSE_MIN.0 << doublings.min(16)).min(pause_max));
+        let pause = (earlier > 0).then(|| Backoff::new(PAUSE_MIN, pause_max).delay_after(earlier));
         self.0.insert(member, (earlier.saturating_add(1), now + pause.unwrap_or_default()));
         pause
     }
@@ -48,7 +48,7 @@ pub(super) fn note_failure(replicas: &mut Replicas, group: RaftGroupId, member: 
     let Some(replica) = replicas.running.get_mut(&group) else { return };
     let Some(node) = replica.transfer.leases.get(&member).map(|lease| lease.node) else { return };
     let pause_max = if replica.is_damaged() { DAMAGED_PAUSE_MAX } else { PAUSE_MAX };
-    let Some(pause) = replica.transfer.backoff.fail(member, pause_max, cx.now.mono) else { return };
+    let Some(pause) = replica.transfer.failures.fail(member, pause_max, cx.now.mono) else { return };
     let cause = match replica.machine.log.damage() {
         Some((file, _)) => format!("its {file} is damaged; `tidelog cluster status` shows what to do"),
         None => {

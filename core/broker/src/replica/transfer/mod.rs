@@ -31,7 +31,7 @@ use crate::limits::PINNED_WINDOW_BUDGETS;
 use crate::log::{Progress, SnapshotReceiver};
 use crate::peer_protocol::{SnapshotBody, SnapshotMessage};
 use crate::raft::RaftGroup;
-use backoff::Backoff;
+use backoff::Failures;
 use receive::{Download, Installing};
 pub(crate) use receive::{Installed, bytes, replan_download};
 pub(crate) use send::Pulls;
@@ -45,7 +45,7 @@ pub(crate) struct Transfer {
     /// The index of the latest snapshot from memory. No older checkpoint is offered, because a follower ignores an
     /// offer that is older than its download.
     memory_index: Index,
-    pub(super) backoff: Backoff,
+    pub(super) failures: Failures,
     download: Option<Box<Download>>,
     installing: Option<Box<Installing>>,
 }
@@ -189,7 +189,7 @@ impl Replicas {
             }
             SnapshotBody::Had => {
                 replica.member_repaired(from);
-                replica.transfer.backoff.forget(from);
+                replica.transfer.failures.forget(from);
                 // A lease for catching up must end through `finish_transfer`, or Raft would keep waiting for its
                 // outcome.
                 if replica.transfer.lease_of(from).is_some_and(|(repairs_files, _)| repairs_files) {

@@ -106,9 +106,9 @@ impl Replicas {
             return;
         };
         let mut members = replica.raft.members_without_checkpoint();
-        let Transfer { leases, backoff, .. } = &replica.transfer;
+        let Transfer { leases, failures, .. } = &replica.transfer;
         // A new offer on every tick would end the member's lease before its transfer could finish.
-        members.retain(|(_, to)| !leases.contains_key(to) && !backoff.delays(*to, cx.now.mono));
+        members.retain(|(_, to)| !leases.contains_key(to) && !failures.delays(*to, cx.now.mono));
         if !members.is_empty() {
             replica.transfer.memory_index = replica.machine.applied;
         }
@@ -129,7 +129,7 @@ impl Replicas {
         self.end_lease(group, to);
         let level = self.level();
         let Some(replica) = self.running.get_mut(&group) else { return };
-        let is_delayed = replica.transfer.backoff.delays(to, cx.now.mono);
+        let is_delayed = replica.transfer.failures.delays(to, cx.now.mono);
         let snapshot = if is_delayed { None } else { replica.pin_snapshot(level, cx.files) };
         let Some((pinned, index, index_term, conf)) = snapshot else {
             // raft-rs sends this member nothing but heartbeats until it learns the outcome of the snapshot.
@@ -216,7 +216,7 @@ impl Replicas {
             }
             // A member under repair already has the entries, so its match index does not show that it has the files.
             if !leading || (!lease.repairs_files && replica.raft.has_matched(*to, lease.index)) {
-                replica.transfer.backoff.forget(*to);
+                replica.transfer.failures.forget(*to);
                 ended.push((*to, lease.node, true));
             } else if lease.is_unreadable && is_damaged {
                 unreadable.push(*to);

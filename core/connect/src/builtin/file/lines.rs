@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord};
 use tidelog_spi::data::{Datum, Kind, Schema, Text, Value};
 
-use crate::builtin::Next;
+use crate::backoff::Backoff;
 use crate::time::Duration;
 
 /// The initial size of each read.
@@ -17,10 +17,9 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How much of a longer line its bad record has.
 const EXCERPT_BYTES: usize = 1024;
-/// The bounds of the polling backoff at the end of the input. It starts short, because an active writer is likely to
-/// write again soon.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The delay between polls at the end of the input. It starts short, because an active writer is likely to write again
+/// soon.
+pub(super) const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 
 /// The complete lines at the start of a chunk.
 #[derive(Debug)]
@@ -161,23 +160,6 @@ impl RecordFactory {
             None => records.push(SourceRecord::offset_only(Arc::clone(&self.partition), Arc::new(offset))),
         }
         records
-    }
-}
-
-/// The delay between polls of an input that has no new line.
-#[derive(Debug)]
-pub(super) struct Backoff(pub(super) Duration);
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self(PAUSE_MIN)
-    }
-}
-
-impl Backoff {
-    pub(super) fn wait(&mut self) -> Next {
-        let doubled = Duration(self.0.0 * 2).min(PAUSE_MAX);
-        Next::Look(std::mem::replace(&mut self.0, doubled))
     }
 }
 

@@ -10,9 +10,10 @@ use tidelog_spi::Outbox;
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
 use super::cursor::Cursor;
-use super::lines::{Backoff, Lines, PAUSE_MAX, RecordFactory, Split};
+use super::lines::{Lines, POLL_BACKOFF, RecordFactory, Split};
 use super::rotation::{RotatedFile, Rotation, Sibling};
 use super::{File, FileInfo, FileResult, failed, names};
+use crate::backoff::Backoff;
 use crate::builtin::connector::ConnectorTask;
 use crate::builtin::{ConnectorIo, Next};
 use crate::time::Duration;
@@ -98,7 +99,7 @@ impl Source {
             rotation: Rotation::default(),
             checkpoint: Cursor::default(),
             is_missing: false,
-            backoff: Backoff::default(),
+            backoff: POLL_BACKOFF,
             idle_since_scan: Duration(0),
         }
     }
@@ -154,7 +155,7 @@ impl Source {
             was_vacated: false,
             has_reported_partial_line: false,
         });
-        Ok(if exists { Next::Work } else { Next::Look(PAUSE_MAX) })
+        Ok(if exists { Next::Work } else { Next::Look(POLL_BACKOFF.max) })
     }
 
     /// Looks for the file of `old`. Returns `at_path`, the cursor for the file at the path, if that is the one.
@@ -265,7 +266,8 @@ impl Source {
         let is_at_path = file.is_at_path()?;
         live.is_superseded = file.is_replaced(0)?;
         live.was_vacated |= !is_at_path && !live.is_superseded;
-        let is_stalled = self.backoff.0 == PAUSE_MAX && info.is_some_and(|info| info.length > live.cursor.position);
+        let is_stalled = self.backoff.next_delay() == self.backoff.max
+            && info.is_some_and(|info| info.length > live.cursor.position);
         if is_stalled && !live.is_superseded && !std::mem::replace(&mut live.has_reported_partial_line, true) {
             let note = format!("the last line of {} does not end with a newline; waiting for its end", self.name);
             out.push(FromConnector::Note(note));
@@ -275,8 +277,9 @@ impl Source {
         if (is_scan_due && self.scan(file, out)?) || self.live.is_some_and(|live| live.is_superseded) {
             return Ok(Next::Work);
         }
-        self.idle_since_scan = Duration(self.idle_since_scan.0 + self.backoff.0.0);
-        Ok(self.backoff.wait())
+        let delay = self.backoff.fail();
+        self.idle_since_scan = Duration(self.idle_since_scan.0 + delay.0);
+        Ok(Next::Look(delay))
     }
 
     /// Lists the directory while there is a live file. Returns whether a rotated file must be read now.
@@ -303,7 +306,8 @@ impl Source {
     }
 
     fn send(&mut self, lines: Lines, checkpoint: Cursor, out: &mut Vec<FromConnector>) {
-        (self.checkpoint, self.backoff) = (checkpoint, Backoff::default());
+        self.checkpoint = checkpoint;
+        self.backoff.reset();
         let mut offset = checkpoint.to_offset();
         self.rotation.add_to_offset(&mut offset);
         let records = self.factory.records(lines, offset, out);

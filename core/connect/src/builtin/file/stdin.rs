@@ -9,8 +9,9 @@ use std::sync::Arc;
 use tidelog_spi::Outbox;
 use tidelog_spi::contract::{FromConnector, SourceOffset, ToConnector};
 
-use super::lines::{Backoff, RecordFactory, Split, Splitter};
+use super::lines::{POLL_BACKOFF, RecordFactory, Split, Splitter};
 use super::{File, FileResult, failed};
+use crate::backoff::Backoff;
 use crate::builtin::connector::ConnectorTask;
 use crate::builtin::{ConnectorIo, Next};
 
@@ -36,7 +37,7 @@ impl StdinSource {
             factory: RecordFactory::new(None, topic),
             outbox: Outbox::default(),
             splitter: Splitter::default(),
-            backoff: Backoff::default(),
+            backoff: POLL_BACKOFF,
             uncommitted: VecDeque::new(),
             uncommitted_bytes: 0,
             has_ended: false,
@@ -52,13 +53,14 @@ impl StdinSource {
                 out.push(FromConnector::Note("standard input has ended".to_owned()));
                 Ok(Next::Listen)
             }
-            Split::End => Ok(self.backoff.wait()),
+            Split::End => Ok(Next::Look(self.backoff.fail())),
             Split::Lines(lines) => {
                 let bytes = lines.bytes;
                 let records = self.factory.records(lines, SourceOffset::new(), out);
                 out.push(self.outbox.send(records));
                 self.uncommitted.push_back((self.outbox.sent(), bytes));
-                (self.uncommitted_bytes, self.backoff) = (self.uncommitted_bytes + bytes, Backoff::default());
+                self.uncommitted_bytes += bytes;
+                self.backoff.reset();
                 Ok(Next::Work)
             }
         }

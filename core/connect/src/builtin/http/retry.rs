@@ -6,6 +6,7 @@
 use tidelog_config::Reader;
 use tidelog_spi::contract::Class;
 
+use crate::backoff::Backoff;
 use crate::settings::INT_MAX;
 use crate::time::Duration;
 
@@ -105,9 +106,9 @@ impl Retries {
             self.failure = Some((Class::Retriable, why));
             return;
         }
-        let backoff = Duration(self.policy.pause.0 << self.count.min(16)).min(BACKOFF_MAX.max(self.policy.pause));
-        self.remaining = self.remaining.max(backoff);
+        let backoff = Backoff::new(self.policy.pause, BACKOFF_MAX.max(self.policy.pause));
         self.count += 1;
+        self.remaining = self.remaining.max(backoff.delay_after(self.count));
     }
 
     /// Returns the next step of the current wait, if there is one.

@@ -15,6 +15,7 @@ use super::leaders::Leaders;
 use super::metrics::SharePartitionMetrics;
 use super::request::PendingRequests;
 use super::writer::Writer;
+use crate::backoff::Backoff;
 use crate::event::Event;
 use crate::id::{Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
@@ -32,8 +33,8 @@ const PREPARING_MAX: usize = 4;
 const SENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The maximum number of ranges of records in one attempt.
 const RANGES_MAX: usize = 1_024;
-/// The delay before the next attempt starts at one tick, and doubles with this many failures in a row.
-const BACKOFF_DOUBLINGS: u32 = 5;
+/// The delay before the next attempt doubles from one tick to this many.
+const BACKOFF_TICKS_MAX: u64 = 32;
 /// The wait for a response starts at two election timeouts, and doubles with this many failures in a row.
 const TIMEOUT_DOUBLINGS: u32 = 3;
 /// An obstacle that usually passes by itself is reported after this many failures in a row.
@@ -177,9 +178,10 @@ impl DeadLetters {
 
     fn fail(&mut self, cx: &mut Cx<'_>, id: &Id, obstacle: Obstacle, metrics: &mut SharePartitionMetrics) {
         let backlog = self.backlogs.get_mut(id).expect("an attempt belongs to a backlog");
-        let delay = Duration(cx.config.settings.tick.0 << backlog.failures.min(BACKOFF_DOUBLINGS));
-        backlog.retry_at = Some(cx.now.mono + delay);
+        let tick = cx.config.settings.tick;
+        let backoff = Backoff::new(tick, Duration(BACKOFF_TICKS_MAX * tick.0));
         backlog.failures = backlog.failures.saturating_add(1);
+        backlog.retry_at = Some(cx.now.mono + backoff.delay_after(backlog.failures));
         metrics.dead_letter_errors += u64::from(obstacle != Obstacle::Loading);
         let is_lasting = matches!(obstacle, Obstacle::Topic(_)) || backlog.failures >= QUIET_FAILURES;
         if is_lasting && backlog.reported.as_ref() != Some(&obstacle) {
