@@ -29,9 +29,7 @@ fn ours(case: &Value) -> Result<String, String> {
         let bytes = converter.write(&datum.value)?;
         return Ok(show::value(&bytes.map_or(Value::Null, Value::Bytes), None));
     };
-    let bytes = bytes.to_str();
-    let byte = |at| u8::from_str_radix(&bytes[at..at + 2], 16).expect("hexadecimal");
-    let bytes: Bytes = (0..bytes.len()).step_by(2).map(byte).collect();
+    let bytes = Bytes::from(hex::decode(&*bytes.to_str()).expect("hexadecimal"));
     Ok(show::datum(&converter.read(Some(&bytes))?))
 }
 

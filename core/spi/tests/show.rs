@@ -52,7 +52,7 @@ pub(crate) fn value(it: &Value, schema: Option<&Schema>) -> String {
         Value::Int32(_) => plain("i"),
         Value::Float32(number) => value(&Value::Float64((*number).into()), None) + "f",
         Value::String(string) => text(&string.to_str()),
-        Value::Bytes(bytes) => bytes.iter().fold("x".to_owned(), |text, byte| format!("{text}{byte:02x}")),
+        Value::Bytes(bytes) => format!("x{}", hex::encode(bytes)),
         Value::Array(values) => {
             let items = if let Some(Kind::Array(items)) = kind { Some(&**items) } else { None };
             let values: Vec<_> = values.iter().map(|it| value(it, items)).collect();

@@ -280,8 +280,7 @@ fn example() -> Image {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let lines: Vec<String> =
-        bytes.chunks(32).map(|line| line.iter().map(|byte| format!("{byte:02x}")).collect()).collect();
+    let lines: Vec<String> = bytes.chunks(32).map(hex::encode).collect();
     lines.join("\n") + "\n"
 }
 

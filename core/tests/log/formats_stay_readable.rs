@@ -62,13 +62,6 @@ fn manifest(world: &World) -> Bytes {
     ready.expect("there was a checkpoint")
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut out, byte| {
-        write!(out, "{byte:02x}").expect("a string takes everything");
-        out
-    })
-}
-
 fn golden(lines: &'static str) -> BTreeMap<&'static str, Vec<u8>> {
     lines
         .lines()
@@ -89,9 +82,9 @@ fn files(world: &World) -> String {
 }
 
 fn listing(manifest: &[u8], disk: &MemoryDisk) -> String {
-    let mut lines = format!("manifest {}\n", hex(manifest));
+    let mut lines = format!("manifest {}\n", hex::encode(manifest));
     for (file, content) in &disk.files {
-        writeln!(lines, "{file} {}", hex(content)).expect("a string takes everything");
+        writeln!(lines, "{file} {}", hex::encode(&content[..])).expect("a string takes everything");
     }
     lines
 }

@@ -10,7 +10,7 @@ pub(crate) fn every_version() -> impl Iterator<Item = (ApiKey, i16)> {
 
 /// The bytes that hexadecimal digits say.
 pub(crate) fn unhex(digits: &str) -> Vec<u8> {
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hex digits")).collect()
+    hex::decode(digits).expect("hex digits")
 }
 
 /// A header of a request.

@@ -188,7 +188,6 @@ pub(super) fn unescape(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
     loop {
-        let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
         let (byte, length) = match rest {
             [] => return bytes,
             [b'\\', b't', ..] => (b'\t', 2),
@@ -196,9 +195,7 @@ pub(super) fn unescape(text: &str) -> Vec<u8> {
             [b'\\', b'r', ..] => (b'\r', 2),
             [b'\\', b'0', ..] => (0, 2),
             [b'\\', b'\\', ..] => (b'\\', 2),
-            [b'\\', b'x', high, low, ..] => {
-                digit(high).zip(digit(low)).map_or((b'\\', 1), |(high, low)| (high * 16 + low, 4))
-            }
+            [b'\\', b'x', high, low, ..] => hex::decode([*high, *low]).map_or((b'\\', 1), |byte| (byte[0], 4)),
             [byte, ..] => (*byte, 1),
         };
         bytes.push(byte);

@@ -46,17 +46,14 @@ impl<'de> Deserialize<'de> for Data {
         let bytes = match Value::deserialize(deserializer)? {
             Value::Null => return Ok(Self(None)),
             Value::String(text) => Some(text.into_bytes()),
-            Value::Object(object) if object.len() == 1 => object.get("hex").and_then(Value::as_str).and_then(from_hex),
+            Value::Object(object) if object.len() == 1 => {
+                object.get("hex").and_then(Value::as_str).and_then(|digits| hex::decode(digits).ok())
+            }
             _ => None,
         };
         let bytes = bytes.ok_or_else(|| D::Error::custom(r#"expected a string, null or {"hex": "00ff"}"#))?;
         Ok(Self(Some(bytes.into())))
     }
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    text.as_bytes().chunks(2).map(|pair| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok()).collect()
 }
 
 /// Parses one line that [`to_json`] has produced. Only the value is required.
@@ -94,6 +91,6 @@ fn text_or_hex(bytes: Option<&[u8]>) -> Value {
     match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
         None => Value::Null,
         Some((Ok(text), _)) => json!(text),
-        Some((Err(_), bytes)) => json!({"hex": bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()}),
+        Some((Err(_), bytes)) => json!({"hex": hex::encode(bytes)}),
     }
 }

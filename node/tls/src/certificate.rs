@@ -234,8 +234,8 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
         return format!("{keyword}={}", escape(&text));
     }
     let tag = value.header.raw_tag().and_then(|tag| tag.first().copied()).unwrap_or_default();
-    let digits: Vec<String> = der::encode(tag, &[value.data]).iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{}=#{}", keyword.unwrap_or(&oid), digits.concat())
+    let digits = hex::encode(der::encode(tag, &[value.data]));
+    format!("{}=#{digits}", keyword.unwrap_or(&oid))
 }
 
 /// Decodes a string without replacing invalid characters, which would give different subjects one principal.

@@ -14,8 +14,7 @@ use tidelog_schemas::{Schema, SchemaType, Value};
 use crate::fixture::{Fixture, datum, envelope};
 
 fn bytes(hex: &Json) -> Vec<u8> {
-    let hex = hex.as_str().unwrap();
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+    hex::decode(hex.as_str().unwrap()).unwrap()
 }
 
 /// Returns the differences.

@@ -70,9 +70,7 @@ pub(super) fn literal(value: &Value, ty: &SqlType) -> Result<String> {
         Value::Double(number) if number.is_finite() => typed(&format!("{number:E}"), ty),
         Value::Decimal(number) => typed(&string(&number.to_plain_string()), ty),
         Value::String(text) => typed(&string(text), ty),
-        Value::Bytes(bytes) => {
-            typed(&format!("X'{}'", bytes.iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().concat()), ty)
-        }
+        Value::Bytes(bytes) => typed(&format!("X'{}'", hex::encode_upper(bytes.as_slice())), ty),
         _ => Err(unsupported(format!("the constant {}", excerpt(cast::text(value, ty))))),
     }
 }

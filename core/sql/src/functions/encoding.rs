@@ -29,7 +29,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         |args, _| ordered(args).map(|bytes| Value::Int(i32::from_be_bytes(bytes)))),
     scalar("MD5", "text STRING -> STRING", "Returns the MD5 hash in hex.",
         &[r#"MD5('a') == "0cc175b9c0f1b6a831c399e269772661""#],
-        |args, _| Ok(Value::string(hex(&Md5::digest(args[0].as_bytes()))))),
+        |args, _| Ok(Value::string(hex::encode(Md5::digest(args[0].as_bytes()))))),
     scalar("TO_BYTES", "text STRING, encoding STRING -> BYTES", "Reads text as `hex`, `base64`, `utf8` or `ascii`.",
         &[r#"TO_BYTES('6869', 'hex') == "aGk=""#], |args, _| to_bytes(args[0].as_str(), &args[1]).map(Value::bytes)),
     scalar("UUID", "bytes BYTES? -> STRING",
@@ -38,19 +38,13 @@ pub(super) static FUNCTIONS: &[Function] = &[
             r#"UUID(TO_BYTES('0123456789abcdef', 'ascii')) == "30313233-3435-3637-3839-616263646566""#], uuid),
 ];
 
-fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
-}
-
 fn parse_hex(text: &str) -> Option<Vec<u8>> {
     let quoted = text.strip_prefix(['x', 'X']).and_then(|text| text.strip_prefix('\'')?.strip_suffix('\''));
     let digits = match text.strip_prefix("0x") {
         Some(digits) => format!("{}{digits}", "0".repeat(digits.len() % 2)),
         None => quoted.unwrap_or(text).to_owned(),
     };
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    digits.as_bytes().chunks(2).map(|pair| Some((digit(&pair[0])? * 16 + digit(pair.get(1)?)?) as u8)).collect()
+    hex::decode(digits).ok()
 }
 
 fn unknown(encoding: &str) -> DataError {
@@ -71,7 +65,7 @@ fn to_bytes(text: &str, encoding: &Value) -> Result<Vec<u8>, DataError> {
 
 fn to_text(bytes: &[u8], encoding: &Value) -> Result<String, DataError> {
     Ok(match &*encoding.as_str().to_lowercase() {
-        "hex" => hex(bytes),
+        "hex" => hex::encode(bytes),
         "base64" => BASE64_STANDARD.encode(bytes),
         "utf8" => String::from_utf8_lossy(bytes).into_owned(),
         "ascii" => bytes.iter().map(|it| if it.is_ascii() { char::from(*it) } else { '\u{fffd}' }).collect(),
@@ -114,5 +108,5 @@ fn uuid(args: &[Value], call: &mut Call<'_>) -> Outcome {
     } else {
         ordered(args)?
     };
-    Ok(Value::string([0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex(&bytes[range])).join("-")))
+    Ok(Value::string([0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex::encode(&bytes[range])).join("-")))
 }

@@ -317,8 +317,7 @@ fn formats_stay_readable() {
     for (name, golden, record) in records {
         let written = Written { directory, record, opened: 0, number: 0, level: FeatureLevel::FIRST };
         let bytes = written.encode();
-        let hex: Vec<String> =
-            bytes.chunks(32).map(|line| line.iter().map(|byte| format!("{byte:02x}")).collect()).collect();
+        let hex: Vec<String> = bytes.chunks(32).map(hex::encode).collect();
         let hex = hex.join("\n") + "\n";
         if hex != golden {
             let path = format!("{}/formation_{name}_v1.hex", env!("CARGO_TARGET_TMPDIR"));

@@ -35,7 +35,7 @@ pub(crate) fn random() -> Result<[u8; 16], String> {
 fn digest(parts: &[&[u8]]) -> String {
     let mut context = Context::new(&SHA512);
     parts.iter().for_each(|part| context.update(part));
-    context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(context.finish())
 }
 
 fn is_equal(expected: &str, received: &[u8]) -> bool {

@@ -79,14 +79,14 @@ impl<'a> Decoded<'a> {
     }
 
     pub(crate) fn line(&self) -> String {
-        if self.kind == Kind::Hex { hex(self.shown) } else { String::from_utf8_lossy(self.shown).into_owned() }
+        if self.kind == Kind::Hex { spaced_hex(self.shown) } else { String::from_utf8_lossy(self.shown).into_owned() }
     }
 
     /// Returns indented JSON, text or a hex dump.
     pub(crate) fn block(&self) -> String {
         let row = |(number, row): (usize, &[u8])| {
             let text: String = row.iter().map(|it| if it.is_ascii_graphic() { char::from(*it) } else { '.' }).collect();
-            format!("{:06x}  {:48} {text}", number * 16, hex(row))
+            format!("{:06x}  {:48} {text}", number * 16, spaced_hex(row))
         };
         match self.kind {
             Kind::Json => indent(&self.line()),
@@ -96,9 +96,8 @@ impl<'a> Decoded<'a> {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15), ' ']).collect()
+fn spaced_hex(bytes: &[u8]) -> String {
+    hex::encode(bytes).as_bytes().chunks(2).flat_map(|pair| [pair[0], pair[1], b' ']).map(char::from).collect()
 }
 
 /// Changes only the whitespace of valid JSON or of its start. Parsing would round numbers and drop repeated keys.

@@ -41,8 +41,7 @@ fn assert_headers_round_trip<T: Serialize + DeserializeOwned>(kind: &str) {
 }
 
 fn bytes(kind: &str) -> Vec<u8> {
-    let digits = entries(kind).concat().replace(' ', "");
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+    hex::decode(entries(kind).concat().replace(' ', "")).unwrap()
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn archive_depends_only_on_the_files_that_the_plugin_needs() {
     let archive = fixture.read("a/acme-1.0.0.tar.gz");
     assert_eq!(archive, fixture.read("b/acme-1.0.0.tar.gz"));
     let digest = ring::digest::digest(&ring::digest::SHA256, &archive);
-    let sha256: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let sha256 = hex::encode(digest);
     let expected = json!({"any": {"url": "acme-1.0.0.tar.gz", "size": archive.len(), "sha256": sha256}});
     assert_eq!(serde_json::from_str::<Value>(&entry).expect("JSON")["archives"], expected);
 

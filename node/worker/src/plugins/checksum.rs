@@ -30,7 +30,7 @@ impl<W> Hashing<W> {
     }
 
     pub(super) fn finish(self) -> (W, Checksum) {
-        let sha256 = self.context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let sha256 = hex::encode(self.context.finish());
         (self.inner, Checksum { size: self.size, sha256 })
     }
 }

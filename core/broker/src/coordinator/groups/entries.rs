@@ -502,11 +502,11 @@ mod tests {
             Entry::Assignment("m".into(), Some(Arc::new(assignment))),
             Entry::Pattern("t.*".into(), Some(Arc::new(matches))),
         ];
-        let hex = |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let mut table = String::new();
         for entry in entries {
             let value = entry.encode(GroupType::Consumer).unwrap();
-            table += &format!("{}\t{}\n", hex(&entry.key().encode(GroupType::Consumer, "g")), hex(&value));
+            table +=
+                &format!("{}\t{}\n", hex::encode(entry.key().encode(GroupType::Consumer, "g")), hex::encode(&value));
             assert_eq!(Entry::read(GroupType::Consumer, entry.key(), Some(&value)).as_ref(), Ok(&entry));
             for length in 0..value.len() {
                 assert!(Entry::read(GroupType::Consumer, entry.key(), Some(&value.slice(..length))).is_err());

@@ -5,7 +5,7 @@ use tidelog_connectors_common::topic;
 use tidelog_sdk::Result;
 
 use super::{Filter, Mask, Patterns, masks};
-use crate::types::{BinaryMode, DecimalMode, Modes, TimeFormat, from_hex};
+use crate::types::{BinaryMode, DecimalMode, Modes, TimeFormat};
 
 pub(crate) struct Format {
     pub prefix: String,
@@ -194,7 +194,7 @@ fn key_columns(config: &Reader<'_>) -> Vec<(Patterns, Patterns)> {
 fn placeholder(config: &Reader<'_>) -> Vec<u8> {
     const KEY: &str = "unavailable.value.placeholder";
     let text = config.exact(KEY).unwrap_or_default();
-    let bytes = text.strip_prefix("hex:").map_or(Some(text.into()), from_hex);
+    let bytes = text.strip_prefix("hex:").map_or(Some(text.into()), |digits| hex::decode(digits).ok());
     config.ok_at(KEY, bytes.ok_or("\"hex:\" must be followed by pairs of hexadecimal digits")).unwrap_or_default()
 }
 

@@ -5,7 +5,6 @@ use ring::digest;
 use tidelog_connectors_common::settings::Reader;
 
 use super::Patterns;
-use crate::types::to_hex;
 
 const LENGTH_MAX: usize = 16 << 20;
 
@@ -35,11 +34,11 @@ impl Mask {
         };
         let (algorithm, salt) = hash.trim_start_matches("v2.").split_once(".with.salt.")?;
         let function: fn(&[u8]) -> String = match algorithm.to_ascii_uppercase().as_str() {
-            "MD5" => |bytes| to_hex(&Md5::digest(bytes)),
-            "SHA-1" => |bytes| to_hex(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref()),
-            "SHA-256" => |bytes| to_hex(digest::digest(&digest::SHA256, bytes).as_ref()),
-            "SHA-384" => |bytes| to_hex(digest::digest(&digest::SHA384, bytes).as_ref()),
-            "SHA-512" => |bytes| to_hex(digest::digest(&digest::SHA512, bytes).as_ref()),
+            "MD5" => |bytes| hex::encode(Md5::digest(bytes)),
+            "SHA-1" => |bytes| hex::encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, bytes)),
+            "SHA-256" => |bytes| hex::encode(digest::digest(&digest::SHA256, bytes)),
+            "SHA-384" => |bytes| hex::encode(digest::digest(&digest::SHA384, bytes)),
+            "SHA-512" => |bytes| hex::encode(digest::digest(&digest::SHA512, bytes)),
             _ => return None,
         };
         Some(Self::Hash { function, salt: salt.to_owned(), is_v2: hash.starts_with("v2.") })

@@ -21,25 +21,16 @@ impl BinaryMode {
         match self {
             Self::Bytes | Self::Base64 => out.base64(bytes),
             Self::Base64Url => out.json(&URL_SAFE.encode(bytes)),
-            Self::Hex => out.json(&to_hex(bytes)),
+            Self::Hex => out.json(&hex::encode(bytes)),
         };
     }
-}
-
-pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|half| char::from_digit(half.into(), 16)).collect()
-}
-
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    text.as_bytes().chunks(2).map(|pair| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8)).collect()
 }
 
 /// Formats a UUID of the given version (RFC 9562).
 pub(crate) fn to_uuid(mut bytes: [u8; 16], version: u8) -> String {
     bytes[6] = bytes[6] & 0x0f | version << 4;
     bytes[8] = bytes[8] & 0x3f | 0x80;
-    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| to_hex(&bytes[group])).join("-")
+    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex::encode(&bytes[group])).join("-")
 }
 
 /// Returns the shortest little-endian bytes of a binary number.

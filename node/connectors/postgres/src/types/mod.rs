@@ -12,7 +12,7 @@ mod substitutes;
 mod tests;
 mod time;
 
-pub(crate) use binary::{BinaryMode, from_hex, to_hex, to_uuid};
+pub(crate) use binary::{BinaryMode, to_uuid};
 pub(crate) use time::TimeFormat;
 
 use crate::json::WriteJson;
@@ -214,7 +214,7 @@ impl Type {
             Self::DecimalText => _ = out.json(decimal::as_text(text)),
             Self::Money { scale, number } => number.write(&decimal::from_money(text, (*scale).into()), out)?,
             Self::Text(_) | Self::Enum(_) | Self::SqlText { .. } => _ = out.json(text),
-            Self::Bytes(mode) => mode.write(&from_hex(text.strip_prefix("\\x")?)?, out),
+            Self::Bytes(mode) => mode.write(&hex::decode(text.strip_prefix("\\x")?).ok()?, out),
             Self::Unknown(mode) => mode.write(text.as_bytes(), out),
             Self::Bits { .. } => _ = out.base64(&binary::from_bits(text)),
             Self::Date(format) => time::write_date(text, *format, out)?,
@@ -233,7 +233,7 @@ impl Type {
                 out.raw(",\"wkb\":").base64(&binary::point(x.parse().ok()?, y.parse().ok()?)).raw("}");
             }
             Self::Geometry | Self::Geography => {
-                let bytes = from_hex(text)?;
+                let bytes = hex::decode(text).ok()?;
                 out.raw("{\"wkb\":").base64(&bytes).raw(",\"srid\":").json(&binary::srid(&bytes)).raw("}");
             }
             Self::Vector(element) => lists::write(text.strip_prefix('[')?.strip_suffix(']')?, ',', element, out)?,

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Cell, ColumnType, TableName, hex};
+use super::{Cell, ColumnType, TableName};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Dialect {
@@ -45,12 +45,12 @@ impl Dialect {
     pub(crate) fn literal(self, value: &Cell<'_>) -> String {
         match (self, value) {
             (_, Cell::Null) => "NULL".to_owned(),
-            (Self::Postgres, Cell::Bytes(bytes)) => format!("decode('{}', 'hex')", hex(bytes)),
-            (_, Cell::Bytes(bytes)) => format!("(X'{}')", hex(bytes)),
+            (Self::Postgres, Cell::Bytes(bytes)) => format!("decode('{}', 'hex')", hex::encode(bytes)),
+            (_, Cell::Bytes(bytes)) => format!("(X'{}')", hex::encode(bytes)),
             (Self::Postgres, Cell::Number(text) | Cell::Text(text)) => tidelog_postgres_client::quote_literal(text),
             (Self::Sqlite, Cell::Number(text) | Cell::Text(text)) => format!("'{}'", text.replace('\'', "''")),
             (_, Cell::Number(text)) if text.parse::<f64>().is_ok_and(f64::is_finite) => text.to_string(),
-            _ => format!("(CONVERT(X'{}' USING utf8mb4))", hex(value.as_bytes())),
+            _ => format!("(CONVERT(X'{}' USING utf8mb4))", hex::encode(value.as_bytes())),
         }
     }
 

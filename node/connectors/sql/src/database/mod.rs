@@ -22,7 +22,7 @@ use tidelog_sdk::{Error, Result};
 
 pub(crate) use self::dialect::{Dialect, Statement};
 pub(crate) use self::endpoint::Endpoint;
-pub(crate) use self::types::{Cell, ColumnType, SQL_TEXT_SCHEMA, hex};
+pub(crate) use self::types::{Cell, ColumnType, SQL_TEXT_SCHEMA};
 use crate::time::Nanos;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

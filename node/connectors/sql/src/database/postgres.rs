@@ -3,8 +3,8 @@
 use tidelog_postgres_client::{Connection, Options, data_row};
 use tidelog_sdk::{Error, Result};
 
+use super::postgres_catalog;
 use super::{Cell, Column, ColumnType, Database, Dialect, Output, Table, TableKind, TableName, Visitor};
-use super::{hex, postgres_catalog};
 
 /// The size at which a `CopyData` message is sent, so that the server works while the next one is written.
 const COPY_MESSAGE_BYTES: usize = 16 * 1024;
@@ -58,7 +58,7 @@ impl Postgres {
                 match parameter {
                     Cell::Null => out.extend((-1i32).to_be_bytes()),
                     Cell::Number(text) | Cell::Text(text) => append(text),
-                    Cell::Bytes(bytes) => append(&format!("\\x{}", hex(bytes))),
+                    Cell::Bytes(bytes) => append(&format!("\\x{}", hex::encode(bytes))),
                 }
             }
             out.extend([0; 2]);
@@ -208,11 +208,10 @@ fn read_columns(body: &[u8]) -> Option<Vec<Column>> {
 }
 
 fn read_cell<'a>(value: Option<&'a [u8]>, kind: &ColumnType) -> Option<Cell<'a>> {
-    let byte = |digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
     Some(match (value, kind) {
         (None, _) => Cell::Null,
         (Some(text), ColumnType::Boolean) => Cell::boolean(text == b"t"),
-        (Some(text), ColumnType::Bytes) => Cell::Bytes(text.get(2..)?.chunks(2).map(byte).collect::<Option<_>>()?),
+        (Some(text), ColumnType::Bytes) => Cell::Bytes(hex::decode(text.get(2..)?).ok()?.into()),
         (Some(text), _) => Cell::from_bytes(text),
     })
 }
@@ -224,7 +223,7 @@ fn write_copy_row(row: &[Cell<'_>], out: &mut Vec<u8>) {
         }
         match cell {
             Cell::Null => out.extend_from_slice(b"\\N"),
-            Cell::Bytes(bytes) => out.extend(b"\\\\x".iter().chain(hex(bytes).as_bytes())),
+            Cell::Bytes(bytes) => out.extend(b"\\\\x".iter().chain(hex::encode(bytes).as_bytes())),
             Cell::Number(text) | Cell::Text(text) => {
                 let mut rest = text.as_bytes();
                 while let Some(at) = rest.iter().position(|byte| *byte < b' ' || *byte == b'\\') {

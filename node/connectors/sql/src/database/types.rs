@@ -43,11 +43,6 @@ impl<'a> Cell<'a> {
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
-}
-
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum ColumnType {
     Boolean,

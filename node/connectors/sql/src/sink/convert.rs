@@ -13,7 +13,7 @@ use super::json::{self, Item};
 use super::schema::{Encoding, Schema, variable_decimal};
 use super::settings::{DecimalStrings, Settings};
 use super::units::INFINITE_TIMESTAMP;
-use crate::database::{Cell, ColumnType, Dialect, hex};
+use crate::database::{Cell, ColumnType, Dialect};
 use crate::time::{self, DAY, MICROSECOND, Nanos, Parsed};
 
 /// Debezium encodes infinite dates as numbers near the limits of 32 bits.
@@ -231,7 +231,7 @@ impl Converter<'_> {
             }
             _ => Ok(match self.value(item, items, kind)? {
                 Cell::Null => "NULL".to_owned(),
-                Cell::Bytes(bytes) => quoted(&format!("\\x{}", hex(&bytes))),
+                Cell::Bytes(bytes) => quoted(&format!("\\x{}", hex::encode(bytes))),
                 Cell::Number(string) | Cell::Text(string) => quoted(&string),
             }),
         };

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::json::{self, Item};
-use crate::database::{Cell, Dialect, hex};
+use crate::database::{Cell, Dialect};
 
 /// The flag in the type of a PostGIS geometry that announces a spatial reference id.
 const HAS_SRID: u32 = 0x2000_0000;
@@ -25,7 +25,7 @@ pub(super) fn convert<'a>(object: &str, dialect: Dialect) -> Option<Cell<'a>> {
     }
     Some(match dialect {
         Dialect::Postgres => {
-            Cell::Text(hex(&[&[*order][..], &encode(kind | HAS_SRID), &encode(srid), body].concat()).into())
+            Cell::Text(hex::encode([&[*order][..], &encode(kind | HAS_SRID), &encode(srid), body].concat()).into())
         }
         _ => Cell::Bytes([&srid.to_le_bytes()[..], &[*order], &encode(kind & !HAS_SRID), body].concat().into()),
     })

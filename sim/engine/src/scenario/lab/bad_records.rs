@@ -102,9 +102,8 @@ fn text_bytes(text: &str) -> Result<Bytes, Invalid> {
 }
 
 fn hex_bytes(text: &str) -> Result<Bytes, Invalid> {
-    let digits: Option<Vec<u32>> = text.split_whitespace().flat_map(str::chars).map(|it| it.to_digit(16)).collect();
-    match digits {
-        Some(digits) if digits.len() % 2 == 0 => Ok(digits.chunks(2).map(|it| (it[0] * 16 + it[1]) as u8).collect()),
-        _ => Err(Invalid("expected pairs of hexadecimal digits, such as \"00 ff\"".to_owned())),
+    match hex::decode(text.split_whitespace().collect::<String>()) {
+        Ok(bytes) => Ok(bytes.into()),
+        Err(_) => Err(Invalid("expected pairs of hexadecimal digits, such as \"00 ff\"".to_owned())),
     }
 }
