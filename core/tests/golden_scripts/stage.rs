@@ -142,7 +142,7 @@ impl Stage {
         let words = Words::of(rest);
         match verb {
             "brokers" | "empty" => {
-                self.cluster.grow(words.number(0) as u32);
+                self.cluster.node_count = words.number(0) as u32;
                 for node in 1..=words.number(0) as u32 {
                     self.version(NodeId(node), &words);
                     self.cluster.start_empty(NodeId(node));

@@ -33,6 +33,50 @@ pub(crate) fn recover(
     cluster.stop(NodeId(id))
 }
 
+pub(crate) fn promote(cluster: &mut TestCluster, id: u32) -> Result<(), Refusal> {
+    let request = AddRaftVoterRequest {
+        cluster_id: None,
+        timeout_ms: 5_000,
+        voter_id: id.cast_signed(),
+        voter_directory_id: directory(cluster, id),
+        listeners: vec![AddRaftVoterListener::default()],
+    };
+    change_members(cluster, request)
+}
+
+pub(crate) fn demote(cluster: &mut TestCluster, id: u32) -> Result<(), Refusal> {
+    let request = RemoveRaftVoterRequest {
+        cluster_id: None,
+        voter_id: id.cast_signed(),
+        voter_directory_id: directory(cluster, id),
+    };
+    change_members(cluster, request)
+}
+
+fn change_members(cluster: &mut TestCluster, body: impl Into<RequestBody>) -> Result<(), Refusal> {
+    // The node with the highest id is rarely the one that is being removed, nor the leader.
+    let at = NodeId(*cluster.running().last().expect("a node is running"));
+    let (code, message) = match cluster.request(at, 0, body) {
+        ResponseBody::UnregisterBroker(response) => (response.error_code, response.error_message),
+        ResponseBody::AddRaftVoter(response) => (response.error_code, response.error_message),
+        ResponseBody::RemoveRaftVoter(response) => (response.error_code, response.error_message),
+        other => panic!("unexpected response: {other:?}"),
+    };
+    match error_of(code) {
+        ErrorCode::None => Ok(()),
+        error => Err((error, message.unwrap_or_default())),
+    }
+}
+
+fn directory(cluster: &TestCluster, id: u32) -> TopicId {
+    TopicId(cluster.directories.get(&NodeId(id)).unwrap_or(&DirectoryId([id as u8; 16])).0)
+}
+
+pub(crate) fn members_known_to(cluster: &mut TestCluster, node: NodeId) -> Vec<DescribeClusterMember> {
+    let request = DescribeClusterRequest { include_members: true, ..Default::default() };
+    body_of!(DescribeCluster, cluster.request(node, 2, request)).members
+}
+
 impl TestCluster {
     /// Starts a node with `--join`, which names the lowest running node. `stopped` has its disk, unless that is empty.
     pub(crate) fn start_joiner(&mut self, id: u32, stopped: Option<TestNode>, configure: impl FnOnce(&mut Settings)) {
@@ -87,24 +131,9 @@ impl TestCluster {
         self.leader_of(RaftGroupId::CONTROLLER)
     }
 
-    fn change_members(&mut self, body: impl Into<RequestBody>) -> Result<(), Refusal> {
-        // The node with the highest id is rarely the one that is being removed, nor the leader.
-        let at = NodeId(*self.running().last().expect("a node is running"));
-        let (code, message) = match self.request(at, 0, body) {
-            ResponseBody::UnregisterBroker(response) => (response.error_code, response.error_message),
-            ResponseBody::AddRaftVoter(response) => (response.error_code, response.error_message),
-            ResponseBody::RemoveRaftVoter(response) => (response.error_code, response.error_message),
-            other => panic!("unexpected response: {other:?}"),
-        };
-        match error_of(code) {
-            ErrorCode::None => Ok(()),
-            error => Err((error, message.unwrap_or_default())),
-        }
-    }
-
     pub(crate) fn unregister(&mut self, id: i32, action: i8) -> Result<(), Refusal> {
         let request = UnregisterBrokerRequest { broker_id: id, action };
-        self.change_members(request)
+        change_members(self, request)
     }
 
     /// Decommissions a running node, and returns it after it has stopped.
@@ -113,20 +142,6 @@ impl TestCluster {
         self.wait_until("the node stops", |cluster| cluster.nodes[&NodeId(id)].stopped);
         self.lose(NodeId(id));
         self.stop(NodeId(id))
-    }
-
-    fn directory(&self, id: u32) -> TopicId {
-        TopicId(self.directories.get(&NodeId(id)).unwrap_or(&DirectoryId([id as u8; 16])).0)
-    }
-
-    pub(crate) fn promote(&mut self, id: u32) -> Result<(), Refusal> {
-        self.change_members(AddRaftVoterRequest {
-            cluster_id: None,
-            timeout_ms: 5_000,
-            voter_id: id.cast_signed(),
-            voter_directory_id: self.directory(id),
-            listeners: vec![AddRaftVoterListener::default()],
-        })
     }
 
     /// Asks `at` to admit a node with this directory.
@@ -140,24 +155,10 @@ impl TestCluster {
         error_of(body_of!(AddRaftVoter, self.ask(at, conn, 0, request)).error_code)
     }
 
-    pub(crate) fn demote(&mut self, id: u32) -> Result<(), Refusal> {
-        let request = RemoveRaftVoterRequest {
-            cluster_id: None,
-            voter_id: id.cast_signed(),
-            voter_directory_id: self.directory(id),
-        };
-        self.change_members(request)
-    }
-
     /// Returns the members according to the controller leader.
     pub(crate) fn members(&mut self) -> Vec<DescribeClusterMember> {
         let leader = self.controller_leader();
-        self.members_known_to(leader)
-    }
-
-    pub(crate) fn members_known_to(&mut self, node: NodeId) -> Vec<DescribeClusterMember> {
-        let request = DescribeClusterRequest { include_members: true, ..Default::default() };
-        body_of!(DescribeCluster, self.request(node, 2, request)).members
+        members_known_to(self, leader)
     }
 
     pub(crate) fn member_ids(&mut self) -> Vec<i32> {

@@ -7,6 +7,13 @@ use tidelog_protocol::level::FeatureLevel;
 
 use super::test_cluster::TestCluster;
 
+/// Returns the effects of one input, without performing them.
+pub(crate) fn effects_of(cluster: &mut TestCluster, node: NodeId, input: Input) -> Effects {
+    let mut out = Effects::default();
+    cluster.nodes.get_mut(&node).expect("the broker is running").broker.step(cluster.now, input, &mut out);
+    out
+}
+
 impl TestCluster {
     /// Returns an envelope of the receiver's cluster without any message.
     pub(crate) fn empty_envelope(&self, from: NodeId, to: NodeId) -> Envelope {
@@ -17,13 +24,6 @@ impl TestCluster {
     pub(crate) fn deliver(&mut self, at: NodeId, from: NodeId, envelope: Envelope) {
         self.inputs.push_back((at, Input::Peer { from, envelope }));
         self.settle();
-    }
-
-    /// Returns the effects of one input, without performing them.
-    pub(crate) fn effects_of(&mut self, node: NodeId, input: Input) -> Effects {
-        let mut out = Effects::default();
-        self.nodes.get_mut(&node).expect("the broker is running").broker.step(self.now, input, &mut out);
-        out
     }
 }
 

@@ -111,7 +111,7 @@ pub(crate) struct TestCluster {
     pub(crate) copies: Vec<(Instant, NodeId, NodeId, SnapshotMessage)>,
     /// The object store of the brokers that started with `settings.store`.
     pub(crate) store: MemoryStore,
-    node_count: u32,
+    pub(crate) node_count: u32,
     steps: u64,
     last_conn: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,
@@ -183,18 +183,9 @@ impl TestCluster {
         }
     }
 
-    /// Raises the number of configured brokers to `nodes`.
-    pub(crate) fn grow(&mut self, nodes: u32) {
-        self.node_count = nodes;
-    }
-
     /// Returns the cluster id that a broker reports.
     pub(crate) fn cluster_id(&self, node: NodeId) -> ClusterId {
         self.nodes[&node].broker.status().cluster
-    }
-
-    fn newest_of(&self, node: NodeId) -> FeatureLevel {
-        self.newest.get(&node).copied().unwrap_or_default()
     }
 
     fn config(&self, node: NodeId) -> Config {
@@ -208,7 +199,7 @@ impl TestCluster {
             log_dir: String::new(),
             auto_create: self.node_count == 1,
             settings: Settings { internal_checks: true, ..self.settings.clone() },
-            newest_level: self.newest_of(node),
+            newest_level: self.newest.get(&node).copied().unwrap_or_default(),
             mutants: Mutants::default(),
         }
     }
@@ -369,7 +360,8 @@ impl TestCluster {
             Effect::Send { to, envelope } => {
                 let frame = joined(envelope.encode()).split_off(4);
                 self.largest_envelope = self.largest_envelope.max(frame.len());
-                let mut envelope = match Envelope::decode(frame.freeze(), self.newest_of(to)) {
+                let newest = self.newest.get(&to).copied().unwrap_or_default();
+                let mut envelope = match Envelope::decode(frame.freeze(), newest) {
                     Ok(envelope) => envelope,
                     // The receiver closes the connection.
                     Err(BadEnvelope::Version(_)) => return,

@@ -9,7 +9,7 @@ use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::time::Duration;
 
-use crate::support::peers::others;
+use crate::support::peers::{effects_of, others};
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::TestCluster;
 
@@ -79,7 +79,7 @@ fn a_leader_makes_its_offer_in_the_step_in_which_it_is_asked_to_end() {
         Effect::Send { envelope, .. } => envelope.messages.iter().any(|it| it.raft.kind == MessageKind::TimeoutNow),
         _ => false,
     };
-    assert!(cluster.effects_of(leader, Input::Stop).effects.iter().any(offers));
+    assert!(effects_of(&mut cluster, leader, Input::Stop).effects.iter().any(offers));
 }
 
 #[test]
@@ -95,7 +95,8 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
         let mut inputs = VecDeque::from([Input::Stop]);
         let mut effects = Vec::new();
         while !effects.iter().any(|effect| matches!(effect, Effect::Halt(_))) {
-            effects = cluster.effects_of(follower, inputs.pop_front().expect("it waits only for its disk")).effects;
+            effects =
+                effects_of(&mut cluster, follower, inputs.pop_front().expect("it waits only for its disk")).effects;
             for effect in &effects {
                 if let Effect::Disk { op, command } = effect {
                     let result = cluster.disk(follower).run(command);
@@ -106,7 +107,7 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
         assert!(matches!(effects.last(), Some(Effect::Halt(Halt::Stopped))), "{effects:?}");
         cluster.now.wall.0 += 3 * 3_600_000;
         for input in [Input::Wake, Input::Stop] {
-            let out = cluster.effects_of(follower, input);
+            let out = effects_of(&mut cluster, follower, input);
             assert!(out.effects.is_empty() && out.events.is_empty(), "{out:?}");
         }
     }

@@ -12,7 +12,7 @@ use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::UNCONFIRMED_BROKERS_MAX;
 use tidelog_protocol::time::Duration;
 
-use crate::support::peers::others;
+use crate::support::peers::{effects_of, others};
 use crate::support::requests::body_of;
 use crate::support::test_cluster::{ONE, TWO, TestCluster};
 
@@ -153,7 +153,7 @@ fn a_member_that_asks_again_is_told_its_replica_unless_a_later_life_has_asked_si
     cluster.deliver(leader, node, envelope);
     for (renews, welcome) in [(5, true), (0, true), (1, false), (4, false)] {
         let envelope = asks(&cluster, renews);
-        let out = cluster.effects_of(leader, Input::Peer { from: node, envelope });
+        let out = effects_of(&mut cluster, leader, Input::Peer { from: node, envelope });
         let admits = |effect: &Effect| {
             matches!(effect, Effect::Send { envelope: Envelope { formation: Some(Message::Admitted { .. }), .. }, .. })
         };

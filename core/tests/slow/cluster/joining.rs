@@ -14,7 +14,7 @@ use tidelog_protocol::level::{FEATURE, FeatureLevel};
 use tidelog_protocol::security::ANONYMOUS;
 use tidelog_protocol::time::Duration;
 
-use crate::support::members::{DECOMMISSION, assert_refused};
+use crate::support::members::{DECOMMISSION, assert_refused, demote, promote};
 use crate::support::test_cluster::{ONE, Seen, TWO, TestCluster};
 
 /// Starts node 2, and asserts that it stays outside and that its log gives the reason once.
@@ -222,7 +222,7 @@ fn returning_broker_follows_a_leader_that_joined_while_it_was_down() {
     let stopped = cluster.stop(NodeId(3));
     cluster.join(4..=6);
     cluster.wait_until("node 3 is fenced", |cluster| !cluster.members()[2].is_running);
-    assert_eq!(cluster.demote(3), Ok(()));
+    assert_eq!(demote(&mut cluster, 3), Ok(()));
     cluster.decommission(1);
     cluster.decommission(2);
     assert_eq!(cluster.create_topic("new", 1, 3), 0);
@@ -262,7 +262,7 @@ fn separate_controllers_vote_and_brokers_hold_the_partitions() {
     let metadata = cluster.metadata_at(at);
     assert_eq!(metadata.brokers.iter().map(|it| it.node_id).collect::<Vec<_>>(), [4, 5, 6]);
     assert!((4..=6).contains(&metadata.controller_id), "clients must be able to reach {}", metadata.controller_id);
-    assert_refused(cluster.promote(4), ErrorCode::InvalidRequest, "process.roles=broker");
+    assert_refused(promote(&mut cluster, 4), ErrorCode::InvalidRequest, "process.roles=broker");
 
     let leader = cluster.controller_leader();
     cluster.stop(leader);

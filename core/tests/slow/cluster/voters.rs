@@ -4,7 +4,7 @@ use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
-use crate::support::members::assert_refused;
+use crate::support::members::{assert_refused, demote, promote};
 use crate::support::test_cluster::TestCluster;
 
 #[test]
@@ -52,20 +52,20 @@ fn voter_is_replaced_only_after_the_timeout() {
 fn promotion_and_demotion_set_the_wanted_number() {
     let mut cluster = TestCluster::with(3, |_| {});
     cluster.join([4, 5]);
-    assert_eq!(cluster.promote(5), Ok(()));
+    assert_eq!(promote(&mut cluster, 5), Ok(()));
     cluster.pass(Duration::from_secs(3));
     assert_eq!(cluster.running_voters(), [1, 2, 3, 5]);
     for remaining in (1..=3).rev() {
         let leader = cluster.controller_leader();
-        assert_eq!(cluster.demote(leader.0), Ok(()));
+        assert_eq!(demote(&mut cluster, leader.0), Ok(()));
         cluster.pass(Duration::from_secs(3));
         let voters = cluster.running_voters();
         assert!(voters.len() == remaining && !voters.contains(&leader.0), "{voters:?} after {leader}");
     }
     let last = cluster.controller_leader().0;
-    assert_refused(cluster.demote(last), ErrorCode::InvalidRequest, "needs 1 to");
-    assert_refused(cluster.demote(4), ErrorCode::VoterNotFound, "not a voter");
-    assert_refused(cluster.demote(9), ErrorCode::VoterNotFound, "not a member");
+    assert_refused(demote(&mut cluster, last), ErrorCode::InvalidRequest, "needs 1 to");
+    assert_refused(demote(&mut cluster, 4), ErrorCode::VoterNotFound, "not a voter");
+    assert_refused(demote(&mut cluster, 9), ErrorCode::VoterNotFound, "not a member");
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn change_that_would_leave_no_running_majority_is_refused() {
     cluster.stop(NodeId(4));
     cluster.wait_until("both are fenced", |cluster| cluster.metadata_at(NodeId(1)).brokers.len() == 3);
     cluster.pass(Duration::from_secs(10));
-    assert_refused(cluster.demote(2), ErrorCode::InvalidRequest, "not a majority");
-    assert_refused(cluster.promote(4), ErrorCode::InvalidRequest, "not running");
-    assert_eq!(cluster.demote(3), Ok(()));
+    assert_refused(demote(&mut cluster, 2), ErrorCode::InvalidRequest, "not a majority");
+    assert_refused(promote(&mut cluster, 4), ErrorCode::InvalidRequest, "not running");
+    assert_eq!(demote(&mut cluster, 3), Ok(()));
 }
 
 #[test]
@@ -94,10 +94,10 @@ fn change_that_depends_on_a_crashed_node_is_refused_before_that_is_fenced() {
         } else {
             cluster.pass(Duration::from_secs(2));
         }
-        assert_refused(cluster.demote(other), ErrorCode::InvalidRequest, &format!("unreachable: {crashed}."));
-        assert_eq!(cluster.demote(crashed), Ok(()));
-        assert_eq!(cluster.demote(other), Ok(()));
-        assert_refused(cluster.promote(crashed), ErrorCode::InvalidRequest, "not a majority");
+        assert_refused(demote(&mut cluster, other), ErrorCode::InvalidRequest, &format!("unreachable: {crashed}."));
+        assert_eq!(demote(&mut cluster, crashed), Ok(()));
+        assert_eq!(demote(&mut cluster, other), Ok(()));
+        assert_refused(promote(&mut cluster, crashed), ErrorCode::InvalidRequest, "not a majority");
         assert_eq!(cluster.create_topic("t", 1, 1), 0);
     }
 }

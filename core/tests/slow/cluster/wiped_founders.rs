@@ -5,6 +5,7 @@ use tidelog_broker::membership::PeerAddress;
 use tidelog_protocol::id::{DirectoryId, FileId, NodeId};
 use tidelog_protocol::time::Duration;
 
+use crate::support::members::promote;
 use crate::support::test_cluster::{ONE, TestCluster};
 
 /// Returns a cluster of so many founders with peer ports, which two more nodes have joined.
@@ -52,7 +53,7 @@ fn wiped_founder_awaits_admission() {
     wipe(&mut cluster, 1);
     cluster.pass(Duration::from_secs(5));
     assert_eq!(cluster.nodes[&ONE].broker.status().membership, Membership::Observer);
-    assert_eq!(cluster.promote(1), Ok(()));
+    assert_eq!(promote(&mut cluster, 1), Ok(()));
     cluster.ready();
     assert_eq!(cluster.cluster_id(ONE), cluster.cluster_id(NodeId(2)));
 }

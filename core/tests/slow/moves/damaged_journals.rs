@@ -11,7 +11,7 @@ use tidelog_protocol::kafka::ErrorCode;
 use super::recovery::RECOVER;
 use super::support::{Fixture, assert_error, freeze_replica};
 use crate::support::disk::MemoryDisk;
-use crate::support::members::recover;
+use crate::support::members::{members_known_to, recover};
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::TestNode;
 
@@ -231,7 +231,7 @@ fn intact_member_names_the_damaged_journals_of_a_majority() {
         }
     });
     fixture.pass(10_000);
-    let members = fixture.cluster.members_known_to(NodeId(3));
+    let members = members_known_to(&mut fixture.cluster, NodeId(3));
     let is_named: Vec<bool> = members.iter().map(|it| it.problem.contains("has a damaged journal")).collect();
     assert_eq!(is_named, [true, true, false], "{members:?}");
 }

@@ -9,6 +9,7 @@ use tidelog_protocol::time::Duration;
 use super::recovery::{RECOVER, RESTART_EMPTY};
 use super::support::{Fixture, assert_error};
 use crate::support::disk::MemoryDisk;
+use crate::support::members::promote;
 use crate::support::requests::{batch, error_of};
 
 /// A data directory and its boot counter.
@@ -69,7 +70,7 @@ fn broker_on_a_retired_directory_acknowledges_nothing() {
     fixture.cluster.directories.insert(NodeId(1), DirectoryId([9; 16]));
     fixture.start_on(1, (MemoryDisk::default(), 0));
     fixture.pass(3_000);
-    assert_eq!(fixture.cluster.promote(1), Ok(()));
+    assert_eq!(promote(&mut fixture.cluster, 1), Ok(()));
     fixture.pass(3_000);
     assert_error(&fixture.elect(RESTART_EMPTY), ErrorCode::None, "");
     fixture.kill(1);

@@ -423,7 +423,7 @@ fn files_and_objects_of_level_13_stay_readable() {
             None => drop(fixture.cluster.store.objects.insert(name.to_owned(), unhex(digits).into())),
         }
     }
-    fixture.cluster.grow(1);
+    fixture.cluster.node_count = 1;
     fixture.cluster.start(NodeId(1), disk, 10);
     fixture.cluster.settle();
     fixture.cluster.ready();

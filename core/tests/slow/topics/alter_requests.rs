@@ -27,33 +27,30 @@ fn errors(codes: impl Iterator<Item = i16>) -> Vec<ErrorCode> {
     codes.map(|code| error_of(code)).collect()
 }
 
-impl TestCluster {
-    /// Gives each of these topics this configuration.
-    fn alter(&mut self, topics: &[&str], configs: &[(&str, &str)], validate_only: bool) -> Vec<ErrorCode> {
-        let config =
-            |(name, value): &(&str, &str)| AlterableConfig { name: (*name).into(), value: Some((*value).into()) };
-        let resource = |name: &&str| AlterConfigsResource {
-            resource_type: 2,
-            resource_name: (*name).into(),
-            configs: configs.iter().map(config).collect(),
-        };
-        let request = AlterConfigsRequest { resources: topics.iter().map(resource).collect(), validate_only };
-        let answer = body_of!(AlterConfigs, self.ask(ONE, CONN, 2, request));
-        errors(answer.responses.iter().map(|response| response.error_code))
-    }
+/// Gives each of these topics this configuration.
+fn alter(cluster: &mut TestCluster, topics: &[&str], configs: &[(&str, &str)], validate_only: bool) -> Vec<ErrorCode> {
+    let config = |(name, value): &(&str, &str)| AlterableConfig { name: (*name).into(), value: Some((*value).into()) };
+    let resource = |name: &&str| AlterConfigsResource {
+        resource_type: 2,
+        resource_name: (*name).into(),
+        configs: configs.iter().map(config).collect(),
+    };
+    let request = AlterConfigsRequest { resources: topics.iter().map(resource).collect(), validate_only };
+    let answer = body_of!(AlterConfigs, cluster.ask(ONE, CONN, 2, request));
+    errors(answer.responses.iter().map(|response| response.error_code))
+}
 
-    /// Has each of these topics grow to so many partitions.
-    fn widen(&mut self, topics: &[&str], count: i32, validate_only: bool) -> Vec<ErrorCode> {
-        let topic = |name: &&str| CreatePartitionsTopic { name: (*name).into(), count, assignments: None };
-        let request =
-            CreatePartitionsRequest { topics: topics.iter().map(topic).collect(), timeout_ms: 5_000, validate_only };
-        let answer = body_of!(CreatePartitions, self.ask(ONE, CONN, 3, request));
-        errors(answer.results.iter().map(|result| result.error_code))
-    }
+/// Has each of these topics grow to so many partitions.
+fn widen(cluster: &mut TestCluster, topics: &[&str], count: i32, validate_only: bool) -> Vec<ErrorCode> {
+    let topic = |name: &&str| CreatePartitionsTopic { name: (*name).into(), count, assignments: None };
+    let request =
+        CreatePartitionsRequest { topics: topics.iter().map(topic).collect(), timeout_ms: 5_000, validate_only };
+    let answer = body_of!(CreatePartitions, cluster.ask(ONE, CONN, 3, request));
+    errors(answer.results.iter().map(|result| result.error_code))
+}
 
-    fn partitions_of_t(&self) -> usize {
-        self.nodes[&ONE].broker.inspect().topic("t").expect("it is there").1.len()
-    }
+fn partitions_of_t(cluster: &TestCluster) -> usize {
+    cluster.nodes[&ONE].broker.inspect().topic("t").expect("it is there").1.len()
 }
 
 #[test]
@@ -63,17 +60,20 @@ fn a_configuration_is_heeded_unless_it_was_refused_or_only_validated() {
         cluster.produce(ONE, CONN, "t", batch(None, &[&"x".repeat(500)], 1)).error_code == 0
     };
     let small = ("max.message.bytes", "200");
-    assert_eq!(cluster.alter(&["t", "u"], &[small], true), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
-    assert_eq!(cluster.alter(&["t", "t"], &[small], false), [ErrorCode::InvalidRequest; 2]);
-    assert_eq!(cluster.alter(&["t"], &[small, small], false), [ErrorCode::InvalidRequest]);
-    assert_eq!(cluster.alter(&["t?"], &[small], false), [ErrorCode::InvalidTopicException]);
+    assert_eq!(alter(&mut cluster, &["t", "u"], &[small], true), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
+    assert_eq!(alter(&mut cluster, &["t", "t"], &[small], false), [ErrorCode::InvalidRequest; 2]);
+    assert_eq!(alter(&mut cluster, &["t"], &[small, small], false), [ErrorCode::InvalidRequest]);
+    assert_eq!(alter(&mut cluster, &["t?"], &[small], false), [ErrorCode::InvalidTopicException]);
     for value in ["soon", &"1".repeat(COMMAND_BYTES_MAX)] {
-        assert_eq!(cluster.alter(&["t"], &[small, ("retention.ms", value)], false), [ErrorCode::InvalidConfig]);
+        assert_eq!(alter(&mut cluster, &["t"], &[small, ("retention.ms", value)], false), [ErrorCode::InvalidConfig]);
     }
     assert!(takes(&mut cluster));
-    assert_eq!(cluster.alter(&["t", "u"], &[small], false), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
+    assert_eq!(
+        alter(&mut cluster, &["t", "u"], &[small], false),
+        [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]
+    );
     assert!(!takes(&mut cluster));
-    assert_eq!(cluster.alter(&["t"], &[], false), [ErrorCode::None]);
+    assert_eq!(alter(&mut cluster, &["t"], &[], false), [ErrorCode::None]);
     assert!(takes(&mut cluster), "what is not named is the default again");
 }
 
@@ -82,17 +82,17 @@ fn a_topic_gets_more_partitions_and_never_fewer() {
     let mut cluster = broker(FeatureLevel::NEWEST);
     for validate_only in [false, true] {
         for count in [1, 2] {
-            assert_eq!(cluster.widen(&["t"], count, validate_only), [ErrorCode::InvalidPartitions]);
+            assert_eq!(widen(&mut cluster, &["t"], count, validate_only), [ErrorCode::InvalidPartitions]);
         }
-        assert_eq!(cluster.widen(&["t"], TOPIC_PARTITIONS_MAX + 1, validate_only), [ErrorCode::PolicyViolation]);
-        assert_eq!(cluster.widen(&["t", "t"], 3, validate_only), [ErrorCode::InvalidRequest; 2]);
-        assert_eq!(cluster.widen(&["u"], 3, validate_only), [ErrorCode::UnknownTopicOrPartition]);
+        assert_eq!(widen(&mut cluster, &["t"], TOPIC_PARTITIONS_MAX + 1, validate_only), [ErrorCode::PolicyViolation]);
+        assert_eq!(widen(&mut cluster, &["t", "t"], 3, validate_only), [ErrorCode::InvalidRequest; 2]);
+        assert_eq!(widen(&mut cluster, &["u"], 3, validate_only), [ErrorCode::UnknownTopicOrPartition]);
     }
     assert_eq!(
-        (cluster.widen(&["t"], TOPIC_PARTITIONS_MAX, true), cluster.partitions_of_t()),
+        (widen(&mut cluster, &["t"], TOPIC_PARTITIONS_MAX, true), partitions_of_t(&cluster)),
         (vec![ErrorCode::None], 2)
     );
-    assert_eq!((cluster.widen(&["t"], 3, false), cluster.partitions_of_t()), (vec![ErrorCode::None], 3));
+    assert_eq!((widen(&mut cluster, &["t"], 3, false), partitions_of_t(&cluster)), (vec![ErrorCode::None], 3));
 }
 
 #[test]
@@ -113,8 +113,8 @@ fn nothing_is_changed_before_the_level_that_knows_of_it() {
     cluster.pass(Duration::from_secs(1));
     let refused = [ErrorCode::UnsupportedVersion, ErrorCode::UnknownTopicOrPartition];
     for validate_only in [false, true] {
-        assert_eq!(cluster.alter(&["t", "u"], &[("retention.ms", "1")], validate_only), refused);
-        assert_eq!(cluster.widen(&["t", "u"], 3, validate_only), refused);
+        assert_eq!(alter(&mut cluster, &["t", "u"], &[("retention.ms", "1")], validate_only), refused);
+        assert_eq!(widen(&mut cluster, &["t", "u"], 3, validate_only), refused);
     }
     assert_eq!(cluster.delete_records(ONE, CONN, 0).0, ErrorCode::UnsupportedVersion);
 }
