@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
+use tidelog_protocol::collections::SharedSort;
+
 use crate::cluster::Cluster;
 use crate::network::Network;
 use crate::plan::{Fault, Kind, Leads, NodeId, Step};
@@ -47,7 +49,7 @@ impl Nemesis {
             })
             .collect();
         // At equal times ends sort before starts, so that faults in one lane never overlap.
-        transitions.sort_by_key(|transition| (transition.at, transition.starts));
+        transitions.shared_sort_by_key(|transition| (transition.at, transition.starts));
         transitions.reverse();
         Self { transitions, counts: BTreeMap::new(), strikes_before: BTreeMap::new(), killed_leaders: BTreeSet::new() }
     }

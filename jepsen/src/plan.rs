@@ -9,6 +9,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tidelog_protocol::collections::SharedSort;
+
 use crate::rng::Rng;
 
 /// A node id, starting at 1.
@@ -231,7 +233,7 @@ pub fn draw(seed: u64, time: Duration, extent: Extent, kinds: &BTreeSet<Kind>) -
             }
         }
     }
-    steps.sort_by_key(|step| (step.from, step.to));
+    steps.shared_sort_by_key(|step| (step.from, step.to));
     steps
 }
 

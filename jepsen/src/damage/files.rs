@@ -5,6 +5,8 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use tidelog_protocol::collections::SharedSort;
+
 const SECTOR_BYTES: usize = 512;
 const BLOCK_HEADER_BYTES: usize = 48;
 const FRAME_HEADER_BYTES: usize = 56;
@@ -47,7 +49,7 @@ pub(super) struct Places {
 impl Places {
     pub(super) fn read(data: &Path) -> io::Result<Self> {
         let mut files: Vec<PathBuf> = fs::read_dir(data)?.map(|file| Ok(file?.path())).collect::<io::Result<_>>()?;
-        files.sort();
+        files.shared_sort();
         let mut places = Self::default();
         let mut blocks = Vec::new();
         for file in files {
@@ -58,7 +60,7 @@ impl Places {
                 places.batches.extend(batches_in(&file, &fs::read(&file)?));
             }
         }
-        blocks.sort_by_key(|(number, _)| *number);
+        blocks.shared_sort_by_key(|(number, _)| *number);
         // The last block may be torn, and with it the outline of the one before.
         blocks.truncate(blocks.len().saturating_sub(2));
         places.frames = blocks.into_iter().flat_map(|(_, frames)| frames).collect();

@@ -124,11 +124,15 @@ pub(crate) fn run_alone<L: Launch, T>(
     let bound = Bound::<L>::new(flags.command_config.as_deref(), flags.listen.as_deref(), names)?;
     let rules = Rules { auth: &auth, hosts: &flags.http_hosts };
     let (port, logins) = choose_logins(bound.port, &bound.client, &flags.bootstrap_server, &rules)?;
-    run_until_signal(names.service, || started::<L, _>(&port.url, start(bound.config, port.endpoint, logins)))
+    let launch = || started::<L, _>(&port.url, start(bound.config, port.endpoint, logins));
+    run_until_signal(names.service, Box::new(launch))
 }
 
 /// After a stop signal, the service hands its work over to the other servers. A second signal cuts that short.
-fn run_until_signal(service: &str, start: impl FnOnce() -> Result<Running, CommandError>) -> Result<(), CommandError> {
+fn run_until_signal(
+    service: &str,
+    start: Box<dyn FnOnce() -> Result<Running, CommandError> + '_>,
+) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("could not start the async runtime ({error}): check the limits"))?;
     let signals = runtime.block_on(async { Signals::new() });
