@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tidelog_connect::WorkerConfig;
@@ -34,10 +35,7 @@ pub fn start(config: Config, endpoint: Endpoint, brokers: Brokers, neighbors: &N
         connect: neighbors.connect(&config.connect, checks_acls).map_err(io::Error::other)?,
     });
     let mut settings = config.settings;
-    let path = config.state_dir.unwrap_or_else(|| DEFAULT_STATE_DIR.into()).join(settings.names.group());
-    let state_dir = StateDir::open(&path).map_err(|error| {
-        io::Error::other(format!("cannot use {} ({error}): set ksql.streams.state.dir", path.display()))
-    })?;
+    let state_dir = open_state_dir(config.state_dir, &settings.names.group())?;
     let servers: Vec<_> = bootstrap.iter().map(|(host, port)| format!("{host}:{port}")).collect();
     settings.properties.insert("bootstrap.servers".to_owned(), servers.join(","));
     settings.properties.extend(neighbors.registry.as_ref().map(|it| (REGISTRY_URL.to_owned(), it.urls())));
@@ -99,6 +97,13 @@ pub fn start(config: Config, endpoint: Endpoint, brokers: Brokers, neighbors: &N
     })?;
     let failure = Box::pin(first_of(worker.failure(), port_failure));
     Ok(Running { metrics: exporter, failure, stop: Box::pin(worker.end()) })
+}
+
+fn open_state_dir(configured: Option<PathBuf>, group: &str) -> io::Result<StateDir> {
+    let path = configured.unwrap_or_else(|| DEFAULT_STATE_DIR.into()).join(group);
+    StateDir::open(&path).map_err(|error| {
+        io::Error::other(format!("cannot use {} ({error}): set ksql.streams.state.dir", path.display()))
+    })
 }
 
 async fn first_of<T>(one: impl Future<Output = T>, other: impl Future<Output = T>) -> T {

@@ -79,14 +79,8 @@ fn put_input(out: &mut Vec<u8>, input: &Input, frame: Option<&Bytes>) {
             put_bytes(out, identity.principal.as_bytes());
             out.put_u8(identity.login as u8);
         }
-        Input::Discovered { node } => {
-            out.put_u8(12);
-            out.put_u32_le(node.0);
-        }
-        Input::OlderPeer { node } => {
-            out.put_u8(15);
-            out.put_u32_le(node.0);
-        }
+        Input::Discovered { node } => put_node(out, 12, *node),
+        Input::OlderPeer { node } => put_node(out, 15, *node),
         Input::Called { node, cluster } => {
             out.put_u8(14);
             out.put_u32_le(node.0);
@@ -98,11 +92,13 @@ fn put_input(out: &mut Vec<u8>, input: &Input, frame: Option<&Bytes>) {
             put_store_result(out, result);
         }
         Input::Stop => out.put_u8(7),
-        Input::Lost { node } => {
-            out.put_u8(8);
-            out.put_u32_le(node.0);
-        }
+        Input::Lost { node } => put_node(out, 8, *node),
     }
+}
+
+fn put_node(out: &mut Vec<u8>, kind: u8, node: NodeId) {
+    out.put_u8(kind);
+    out.put_u32_le(node.0);
 }
 
 fn put_result(out: &mut Vec<u8>, result: &DiskResult) {
