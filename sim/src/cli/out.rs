@@ -38,7 +38,7 @@ pub(crate) fn exit_on_stdout_error(error: &io::Error) -> ! {
     process::exit(super::USAGE.into());
 }
 
-/// Reads a file or pipe as text, in any encoding that editors use. Fails at [`FILE_MIB_MAX`] MiB.
+/// Reads a file or pipe as text, in UTF-8 or UTF-16. Fails at [`FILE_MIB_MAX`] MiB.
 pub(crate) fn read(file: &Path) -> io::Result<String> {
     read_at_most(file, FILE_MIB_MAX)
 }

@@ -15,7 +15,8 @@ pub(super) const RECOVERY_HINT: &str =
 impl Broker {
     /// Returns why the broker is not ready, as a phrase that follows "waiting for", or an empty string if it is.
     pub(super) fn waits_for(&self) -> String {
-        if let Some(reason) = self.cluster.older_peers.waits_for(self.cluster.level(), self.replicas.image()) {
+        let level = self.cluster.level();
+        if let Some(reason) = self.cluster.older_peers.waits_for(level, self.replicas.image(), self.now.mono) {
             return reason;
         }
         if !matches!(self.phase, Phase::Running) {

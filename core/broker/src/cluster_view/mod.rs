@@ -297,7 +297,6 @@ impl Cluster {
         self.peers.lost(node);
         // It may restart with a different version.
         self.newest.remove(&node);
-        self.older_peers.remove(node);
     }
 
     fn describe_stray(&self, node: NodeId, from: NodeId, envelope: &Envelope) -> String {

@@ -4,9 +4,8 @@
 //! decides when to look up names and where to connect, and an [`Outbox`], which decides what is sent first and what is
 //! dropped. The host only performs lookups, opens connections and moves bytes.
 //!
-//! A link is one-way. From feature level 14 on it has two connections, one for each [`Lane`], so that a heartbeat never
-//! waits behind a batch. They fail together: a broker that cannot replicate must not keep its followers with
-//! heartbeats.
+//! A link is one-way. It has two connections, one for each [`Lane`], so that a heartbeat never waits behind a batch.
+//! They fail together: a broker that cannot replicate must not keep its followers with heartbeats.
 
 mod address_book;
 mod dial;

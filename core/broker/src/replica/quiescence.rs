@@ -84,7 +84,7 @@ impl Replicas {
     /// Counts a tick for a Raft group, and quiesces it if it is led locally and has been idle for the maximum election
     /// timeout. Returns whether it did.
     pub(super) fn quiesce(&mut self, group: RaftGroupId, level: FeatureLevel, config: &Config) -> bool {
-        // An older broker does not know the lists, and would campaign once the heartbeats stop.
+        // Below this level, leaders send no lists, so followers would campaign once the heartbeats stop.
         if level < QUIESCENCE {
             return false;
         }

@@ -198,7 +198,11 @@ fn older_member_makes_a_broker_unready_only_below_the_level_of_the_previous_rele
         assert!(is_ready || waiting_for.contains("cluster upgrade") && waiting_for.contains("stop all nodes"));
         assert_eq!(cluster.notes.iter().filter(|(_, note)| note.contains("older protocol")).count(), 1);
 
+        cluster.wait_until("the silent peer is forgotten", |it| it.nodes[&one].broker.status().ready);
+
+        cluster.inputs.push_back((one, Input::OlderPeer { node: peer }));
         cluster.cut_off.clear();
-        cluster.ready();
+        cluster.pass(Duration::from_secs(3));
+        assert!(cluster.nodes[&one].broker.status().ready, "the peer has sent a supported envelope");
     }
 }

@@ -81,7 +81,7 @@ fn file_name(file: &Path) -> String {
     if file == Path::new("-") { "stdin".to_owned() } else { file.display().to_string() }
 }
 
-/// Reads a file in any encoding that editors use, or stdin if the name is `-`.
+/// Reads a file in UTF-8 or UTF-16, or stdin if the name is `-`.
 pub(super) fn read_file(file: &Path) -> Result<String, String> {
     let name = file_name(file);
     let unreadable = |error: io::Error| format!("could not read {name} ({error}): check the path and its permissions");

@@ -349,19 +349,19 @@ async fn read_caller(
     challenge: u64,
 ) -> Result<Caller, HandshakeError> {
     let (version, node) = read_header(stream, DATA_LANE_VERSION).await?;
-    if version == OPENING_VERSION {
-        return Err(HandshakeError::Rejected(Rejection::Older(node)));
-    }
     let to = NodeId(stream.read_u32().await?);
     let echoed_challenge = stream.read_u64().await?;
     let identity = PeerIdentity { node, directory: DirectoryId(read_array(stream).await?) };
-    let introduction = read_introduction(stream).await?;
     if to != own {
         return Err(HandshakeError::Rejected(Rejection::WrongReceiver(to)));
     }
     if echoed_challenge != challenge {
         return Err(HandshakeError::Rejected(Rejection::Replayed));
     }
+    if version == OPENING_VERSION {
+        return Err(HandshakeError::Rejected(Rejection::Older(node)));
+    }
+    let introduction = read_introduction(stream).await?;
     Ok(Caller { identity, introduction, lane: if version == DATA_LANE_VERSION { Lane::Data } else { Lane::Control } })
 }
 

@@ -210,7 +210,9 @@ impl PeerListener {
             Ok(Ok((stream, Ok(caller), _))) => return Some((stream, caller)),
             Ok(Ok((mut stream, Err(HandshakeError::Rejected(rejection)), fault))) => {
                 // A peer that this port refuses for its transport has not proved which node it is.
-                if let (Rejection::Older(node), None) = (rejection, &fault) {
+                if let (Rejection::Older(node), None) = (rejection, &fault)
+                    && node != self.registry.own.node
+                {
                     self.inbox.input(Input::OlderPeer { node });
                 }
                 if rejection != Rejection::Itself {
