@@ -17,8 +17,8 @@ use fuser::{
 };
 use rustix::mount::UnmountFlags;
 
-use super::disk::{Power, Shared};
 use super::files::{Files, Ino, Refused, Size};
+use super::shared::{Power, Shared};
 
 /// The maximum size of one write request.
 const WRITE_BYTES_MAX: u32 = 1 << 20;

@@ -3,7 +3,8 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `files` | The file system, and which writes survive |
-//! | `disk` | One disk, and whether it has power |
+//! | `shared` | The files of one disk, and whether it has power |
+//! | `disk` | One mounted disk |
 //! | `fuse` | The mount through which a node reaches the files, which needs Linux |
 //!
 //! Without `/dev/fuse` or the permission to mount, a power loss only kills all nodes at once, and the page cache
@@ -16,6 +17,7 @@ mod disk;
 mod files;
 #[cfg_attr(not(target_os = "linux"), path = "no_fuse.rs")]
 mod fuse;
+mod shared;
 
 use std::io;
 use std::path::Path;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::disk::Shared;
+use super::shared::Shared;
 
 #[derive(Debug)]
 pub(super) enum Mount {}
