@@ -56,7 +56,7 @@ def cluster() -> Iterator[UpgradedCluster]:
         stop_all(cluster.brokers)
 
 
-def test_rolling_upgrade_works_once_the_previous_release_has_raised_the_level(cluster):
+def test_rolling_upgrade_works_once_the_previous_release_has_raised_the_level(cluster: UpgradedCluster) -> None:
     replace(cluster, cluster.brokers[0], previous_binary())
     assert cluster.feature_level() == 13
     assert cluster.run("cluster", "upgrade")[0]["feature_level"] == 16
@@ -65,7 +65,7 @@ def test_rolling_upgrade_works_once_the_previous_release_has_raised_the_level(cl
     assert values(cluster) == ["before", "meanwhile"]
 
 
-def test_cluster_keeps_its_level_after_a_stop_of_all_nodes(cluster):
+def test_cluster_keeps_its_level_after_a_stop_of_all_nodes(cluster: UpgradedCluster) -> None:
     stop_all(cluster.brokers)
     cluster.start_with(NEW, cluster.brokers)
     assert cluster.feature_level() == 13
