@@ -95,8 +95,7 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
         let mut inputs = VecDeque::from([Input::Stop]);
         let mut effects = Vec::new();
         while !effects.iter().any(|effect| matches!(effect, Effect::Halt(_))) {
-            effects =
-                effects_of(&mut cluster, follower, inputs.pop_front().expect("it waits only for its disk")).effects;
+            effects = effects_of(cluster, follower, inputs.pop_front().expect("it waits only for its disk")).effects;
             for effect in &effects {
                 if let Effect::Disk { op, command } = effect {
                     let result = cluster.disk(follower).run(command);
@@ -107,7 +106,7 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
         assert!(matches!(effects.last(), Some(Effect::Halt(Halt::Stopped))), "{effects:?}");
         cluster.now.wall.0 += 3 * 3_600_000;
         for input in [Input::Wake, Input::Stop] {
-            let out = effects_of(&mut cluster, follower, input);
+            let out = effects_of(cluster, follower, input);
             assert!(out.effects.is_empty() && out.events.is_empty(), "{out:?}");
         }
     }
