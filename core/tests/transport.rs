@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tidelog_broker::membership::PeerAddress;
 use tidelog_broker::peer_links::{Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
 use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::work_limits::WorkLimits;
 use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::id::{Index, RaftGroupId, ReplicaId};
 use tidelog_protocol::mutants::Mutants;
@@ -38,7 +39,7 @@ fn push(outbox: &mut Outbox, group: u64, index: u64, bytes: usize) {
 
 #[test]
 fn heartbeats_and_small_writes_pass_a_backlog() {
-    let mut outbox = Outbox::new(8, Mutants::NONE);
+    let mut outbox = Outbox::new(8, WorkLimits::default(), Mutants::NONE);
     (1..=3).for_each(|index| push(&mut outbox, 7, index, MB));
     push(&mut outbox, 7, 9, 0);
     push(&mut outbox, 8, 1, 100);
@@ -49,7 +50,7 @@ fn heartbeats_and_small_writes_pass_a_backlog() {
 
 #[test]
 fn full_control_lane_drops_the_newest() {
-    let mut outbox = Outbox::new(3, Mutants::NONE);
+    let mut outbox = Outbox::new(3, WorkLimits::default(), Mutants::NONE);
     (1..=4).for_each(|index| push(&mut outbox, 7, index, 0));
     assert_eq!(drain(&mut outbox, Lane::Control), [(7, 1), (7, 2), (7, 3)]);
     assert_eq!(outbox.dropped(), 1);
@@ -57,7 +58,7 @@ fn full_control_lane_drops_the_newest() {
 
 #[test]
 fn repetition_is_dropped_until_the_original_has_arrived() {
-    let mut outbox = Outbox::new(8, Mutants::NONE);
+    let mut outbox = Outbox::new(8, WorkLimits::default(), Mutants::NONE);
     push(&mut outbox, 7, 1, MB);
     assert_eq!(drain(&mut outbox, Lane::Data), [(7, 1)]);
     push(&mut outbox, 7, 1, MB);
@@ -74,14 +75,14 @@ fn repetition_is_dropped_until_the_original_has_arrived() {
 
 #[test]
 fn entries_are_sent_again_after_the_leader_has_gone_back() {
-    let mut outbox = Outbox::new(8, Mutants::NONE);
+    let mut outbox = Outbox::new(8, WorkLimits::default(), Mutants::NONE);
     [2, 1, 2].into_iter().for_each(|index| push(&mut outbox, 7, index, MB));
     assert_eq!(drain(&mut outbox, Lane::Data), [(7, 2), (7, 1), (7, 2)]);
 }
 
 #[test]
 fn full_lane_keeps_a_prefix_of_the_longest_backlog() {
-    let mut outbox = Outbox::new(8, Mutants::NONE);
+    let mut outbox = Outbox::new(8, WorkLimits::default(), Mutants::NONE);
     (1..=6).for_each(|index| push(&mut outbox, 7, index, MB));
     push(&mut outbox, 8, 1, 100);
     assert_eq!(drain(&mut outbox, Lane::Data), [(8, 1), (7, 1), (7, 2), (7, 3)]);
@@ -93,7 +94,7 @@ fn full_lane_keeps_a_prefix_of_the_longest_backlog() {
 
 #[test]
 fn restarted_peer_gets_no_old_commit_index() {
-    let mut outbox = Outbox::new(8, Mutants::NONE);
+    let mut outbox = Outbox::new(8, WorkLimits::default(), Mutants::NONE);
     push(&mut outbox, 7, 1, 0);
     push(&mut outbox, 7, 2, 100);
     let mut vote = envelope(8, 3, 0);

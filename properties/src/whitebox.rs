@@ -131,6 +131,7 @@ impl Whitebox {
             | Event::Audit(_)
             | Event::Placement(_)
             | Event::DeadLetterWarning { .. }
+            | Event::Committing(_)
             | Event::DeliveryLimitReached { .. }
             | Event::Progress(_) => return,
         };

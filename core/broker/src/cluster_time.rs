@@ -27,7 +27,7 @@ pub(crate) fn warning(node: NodeId, reading: Now, now: Instant, time: ClusterTim
     if !is_wrong(clock, time.stamp) {
         return None;
     }
-    let minutes = clock.0.abs_diff(time.stamp.0) / 60_000;
+    let minutes = clock.0.abs_diff(time.stamp.0).saturating_add(30_000) / 60_000;
     let direction = if clock > time.stamp { "ahead of" } else { "behind" };
     Some(format!("the clock of node {node} is {minutes} min {direction} the cluster's time: synchronize it"))
 }

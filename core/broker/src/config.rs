@@ -21,6 +21,7 @@ use crate::partition::producers::Bounds;
 use crate::security::{Endpoint, SecuritySettings};
 use crate::slices::SLICE_UNITS;
 use crate::time::Duration;
+use crate::work_limits::WorkLimits;
 
 /// The identity and settings of a broker, which persist across restarts.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
@@ -217,9 +218,6 @@ pub struct Settings {
     /// The same minimum for a partition with a large share of the broker's writes, and for most others at a high rate,
     /// while bulk files are on. Zero turns it off. So does `None`, unless the host fills in its own default.
     pub bulk_busy_batch_bytes_min: Option<u64>,
-    /// Whether a partition's leader leaves its commit index to the next append or heartbeat, instead of sending a
-    /// message for it. The server always sets this.
-    pub defers_commit_notices: bool,
     /// How this node joins its cluster, and what it does there.
     pub membership: MembershipSettings,
     /// Whether a leader sends a consumer to a follower in the consumer's rack (Kafka: `replica.selector.class`).
@@ -231,23 +229,21 @@ pub struct Settings {
     pub group_protocols: GroupProtocolSettings,
     /// The most bytes that the scrub reads per second. `None` means [`crate::limits::SCRUB_BYTES`] per tick.
     pub scrub_bytes_per_second: Option<u64>,
-    /// The work in one slice of a tick, of offset lookups or of config descriptions, in units of about half a
-    /// microsecond. Tests lower it, so that a small cluster needs several slices. The other limits on the work of a
-    /// step fall with it.
+    /// The work in one slice of a tick or of a large request, in units of about half a microsecond. Tests lower it, so
+    /// that a small cluster needs several slices.
     pub slice_units: usize,
     /// The settings of tiered storage, if the host has an object store.
     pub store: Option<StoreSettings>,
     /// The most fetch sessions that the broker caches (Kafka: `max.incremental.fetch.session.cache.slots`). Zero turns
-    /// sessions off. So does `None`, unless the host fills in its own default.
-    pub fetch_session_slots: Option<u32>,
-    /// Whether removed records are erased from the journal and its bulk files within `file.delete.delay.ms`. The host
-    /// must support a [`DiskCommand::Discard`](crate::disk::DiskCommand::Discard) of partial sectors. The server always
-    /// sets this.
-    pub erases_removed_records: bool,
+    /// sessions off.
+    pub fetch_session_slots: u32,
     /// The default of `file.delete.delay.ms`. Only the simulator changes it.
     pub file_delete_delay: Duration,
     /// Whether the broker also runs the assertions that are too costly or too strict for the server.
     pub internal_checks: bool,
+    /// The limits on work. Only tests change them.
+    #[serde(skip)]
+    pub limits: WorkLimits,
     /// The placement policy. Only the simulator changes it.
     #[serde(skip)]
     pub placer: Placer,
@@ -323,16 +319,8 @@ impl Settings {
         Duration::from_millis(dynamic.or_else(startup).unwrap_or(500))
     }
 
-    /// Lowers a limit on the work of one step in proportion to [`Settings::slice_units`].
-    pub(crate) fn scaled(&self, limit: usize) -> usize {
-        (limit * self.slice_units.min(SLICE_UNITS) / SLICE_UNITS).max(1)
-    }
-
     /// The server's default for [`Self::bulk_busy_batch_bytes_min`]: half of the Java producer's default batch size.
     pub const BULK_BUSY_BATCH_BYTES_MIN: u64 = 8 * 1024;
-
-    /// The server's default for [`Self::fetch_session_slots`], which is Kafka's.
-    pub const FETCH_SESSION_SLOTS: u32 = 1_000;
 
     /// Sets the minimum election timeout. The maximum is twice as long.
     pub fn set_election_timeout(&mut self, timeout: Duration) {
@@ -425,7 +413,6 @@ impl Settings {
             security: SecuritySettings::default(),
             bulk_batch_bytes_min: None,
             bulk_busy_batch_bytes_min: None,
-            defers_commit_notices: false,
             membership: MembershipSettings::default(),
             follower_fetching: true,
             balancer: None,
@@ -433,10 +420,10 @@ impl Settings {
             scrub_bytes_per_second: None,
             slice_units: SLICE_UNITS,
             store: None,
-            fetch_session_slots: None,
-            erases_removed_records: false,
+            fetch_session_slots: 1_000,
             file_delete_delay: Duration::from_secs(60),
             internal_checks: false,
+            limits: WorkLimits::default(),
             placer: Placer::default(),
             added_assignors: AddedAssignors::default(),
             producer_id_base: 0,

@@ -76,7 +76,7 @@ pub enum DiskCommand {
     /// Frees the space of ranges of a bulk file, which then read as zero. The file keeps its length. A file system
     /// without holes keeps the bytes of whole sectors.
     ///
-    /// This is durable only if a range includes part of a sector, which needs `Settings::erases_removed_records`.
+    /// This is durable only if a range includes part of a sector.
     /// Otherwise any of the bytes may reappear after a power loss.
     Discard {
         /// The file to punch holes into.

@@ -6,11 +6,14 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use crate::commit_point::CommitPoint;
 use crate::controller::command::Origin;
 use crate::controller::image::{Applied, Rejection};
+use crate::coverage;
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, Offset, ProducerId, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
+use crate::membership::MembershipChange;
 use crate::time::Timestamp;
 
 /// A timestamped partition entry that was applied, with the outcome of its batch.
@@ -281,6 +284,8 @@ pub enum Event {
     Started,
     /// A rare situation named in [`crate::coverage`] occurred.
     Sometimes(&'static str),
+    /// The broker is at a commit point that has no event of its own.
+    Committing(CommitPoint),
     /// A warning for the operator.
     Note(String),
     /// The disk is full. Reported once, and again only after space has been available or the broker has finished
@@ -312,7 +317,7 @@ pub enum Event {
     /// An entry for the audit log.
     Audit(Box<crate::security::AuditRecord>),
     /// The controller command that was just applied changed the members of the cluster.
-    MembershipChanged(crate::membership::MembershipChange),
+    MembershipChanged(MembershipChange),
     /// A step in a move or a forced recovery of a partition.
     Placement(PlacementEvent),
     /// A partition's leader archived records that a share group had received too often without accepting or rejecting
@@ -378,4 +383,27 @@ pub enum PlacementEvent {
         /// The term of its checkpoint.
         term: Term,
     },
+}
+
+impl Event {
+    /// Returns the commit point that this event marks, if any.
+    pub fn commit_point(&self) -> Option<CommitPoint> {
+        Some(match self {
+            Self::Committing(point) => *point,
+            Self::Elected { .. } => CommitPoint::Election,
+            Self::Checkpointed { .. } => CommitPoint::Checkpoint,
+            Self::Installing { .. } => CommitPoint::Snapshot,
+            Self::Configured { outgoing, .. } if !outgoing.is_empty() => CommitPoint::VoterChange,
+            Self::Placement(PlacementEvent::Listed { index: None, .. }) => CommitPoint::MoveEnd,
+            Self::Placement(PlacementEvent::Deleted { .. }) => CommitPoint::ReplicaDeletion,
+            Self::Placement(PlacementEvent::Forcing { .. }) => CommitPoint::ForcedRecovery,
+            Self::MembershipChanged(MembershipChange::Unchanged) => return None,
+            Self::MembershipChanged(_) => CommitPoint::MembershipChange,
+            Self::LevelRaised { .. } => CommitPoint::Upgrade,
+            Self::Sometimes(coverage::BROKER_FENCED) => CommitPoint::Fencing,
+            Self::Sometimes(coverage::LOG_START_MOVED) => CommitPoint::LogStart,
+            Self::Sometimes(coverage::COMPACTED) => CommitPoint::Compaction,
+            _ => return None,
+        })
+    }
 }

@@ -15,9 +15,9 @@ pub(crate) struct Budget(usize);
 
 impl Budget {
     /// The budget of a request in the step in which it starts. It is small, because many requests can be queued.
-    pub(crate) const REQUEST: Self = Self(500);
-    /// The budget of each kind of work in a slice.
-    pub(crate) const SLICE: Self = Self(SLICE_UNITS);
+    pub(crate) fn of_request(slice_units: usize) -> Self {
+        Self::new(slice_units / 8)
+    }
 
     /// A budget that lasts for at least one item.
     pub(crate) fn new(units: usize) -> Self {

@@ -57,8 +57,6 @@ pub const COPIED_STATE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 pub const COPY_PULLS_MAX: usize = 4;
 /// The maximum number of file chunks that a broker reads for its followers at once.
 pub const COPY_READS_MAX: usize = 4;
-/// The maximum number of snapshots that a broker receives at once.
-pub const COPIES_IN_MAX: usize = 8;
 /// The maximum size of a file chunk in one message.
 pub const COPY_PIECE_BYTES_MAX: u32 = 4 * 1024 * 1024;
 /// The number of ticks without a response after which a chunk request or snapshot offer is resent.
@@ -91,15 +89,8 @@ pub const BEGINNERS_HELD_MAX: usize = 16;
 /// The maximum number of producers with a rejected batch that a broker tracks, across all connections and partitions.
 pub const TURNED_AWAY_MAX: usize = 100_000;
 
-/// The number of Raft groups that may checkpoint at once to free the oldest journal files. See also [`RELEASE_SHARE`].
-pub const RELEASED_AT_ONCE: u64 = 64;
 /// If very many Raft groups pin the oldest journal files, `1 / RELEASE_SHARE` of them may checkpoint at once.
 pub const RELEASE_SHARE: u64 = 8;
-/// Once one step has encoded this many producers, committed offsets and group members for such checkpoints, the other
-/// Raft groups wait for a later step.
-pub const RELEASED_STATE_MAX: usize = 20_000;
-/// The number of replicas that a running broker starts in one step, and likewise removes. The rest follow on later ticks.
-pub const REPLICAS_PER_STEP_MAX: usize = 500;
 
 /// The maximum size of a consumer group's member metadata, and likewise of its assignments. Both are stored in one
 /// record.
@@ -109,8 +100,6 @@ pub const OFFSET_COMMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The maximum number of member ids that a consumer group has issued but that are not used yet. A smaller
 /// `group.max.size` lowers it.
 pub const PENDING_MEMBER_IDS_MAX: usize = 50_000;
-/// The maximum size of the consumer group changes in one Raft entry. A larger change gets an entry of its own.
-pub const GROUPS_ENTRY_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum length of a consumer group id, in bytes. Every record of the group contains it.
 pub const GROUP_NAME_BYTES_MAX: usize = 1_024;
 /// The maximum number of protocols (assignors) that a group member may list.

@@ -1,9 +1,10 @@
 //! Positions of a group come and go in entries of bounded size: a commit that is too large is told so, and very many are forgotten in parts.
 
+use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::ConnId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX, OFFSET_COMMIT_BYTES_MAX};
+use tidelog_protocol::limits::{GROUP_NAME_BYTES_MAX, OFFSET_COMMIT_BYTES_MAX};
 use tidelog_protocol::time::Duration;
 
 use crate::support::requests::{body_of, error_of};
@@ -64,7 +65,7 @@ fn what_does_not_fit_into_a_commit_is_refused_and_the_rest_counts() {
 
 #[test]
 fn a_group_with_more_positions_than_fit_into_an_entry_is_deleted_whole() {
-    let (group, count) = ("g".repeat(GROUP_NAME_BYTES_MAX), GROUPS_ENTRY_BYTES_MAX / GROUP_NAME_BYTES_MAX);
+    let (group, count) = ("g".repeat(GROUP_NAME_BYTES_MAX), WorkLimit::GroupEntryBytes.server() / GROUP_NAME_BYTES_MAX);
     let mut cluster = coordinator(count as i32);
     assert_eq!(commit(&mut cluster, &group, 0..count as i32, 0), vec![ErrorCode::None; count]);
     assert_eq!(positions(&mut cluster, &group), count);

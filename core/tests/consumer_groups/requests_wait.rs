@@ -2,10 +2,10 @@
 
 use tidelog_broker::effect::Input;
 use tidelog_broker::peer_protocol::{Envelope, MessageKind};
+use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
-use tidelog_protocol::limits::GROUPS_ENTRY_BYTES_MAX;
 use tidelog_protocol::time::Duration;
 
 use super::support::*;
@@ -183,7 +183,7 @@ fn commits_that_gather_behind_a_write_share_entries_as_far_as_they_fit() {
     let mut small = commit("g", &[("t", 0, 1)]);
     small.topics[0].partitions[0].committed_metadata = Some("m".repeat(4_000));
     let mut large = small.clone();
-    large.topics = vec![small.topics[0].clone(); GROUPS_ENTRY_BYTES_MAX / 2 / 4_000 + 1];
+    large.topics = vec![small.topics[0].clone(); WorkLimit::GroupEntryBytes.server() / 2 / 4_000 + 1];
     for (gathers, entries) in [(small.clone(), 1), (large, 2)] {
         let before = fixture.replica(fixture.node).commit;
         fixture.cluster.slow = |_| true;

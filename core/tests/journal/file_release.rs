@@ -2,10 +2,10 @@
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::Effect;
+use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::FileKind;
 use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use tidelog_protocol::limits::RELEASED_AT_ONCE;
 use tidelog_protocol::time::Duration;
 
 use crate::support::requests::{batch, body_of};
@@ -49,10 +49,17 @@ fn a_few_partitions_at_a_time_make_a_checkpoint() {
     produce_to_all(&mut cluster, 3);
     cluster.pass(Duration::from_secs(1));
     let (begun, most) = (cluster.log.len() as u64, cluster.files(ONE, FileKind::Journal).len());
-    assert!((RELEASED_AT_ONCE / 2..=RELEASED_AT_ONCE).contains(&begun), "{begun} checkpoints at the same time");
+    assert!(
+        (WorkLimit::ReleasingGroups.server() as u64 / 2..=WorkLimit::ReleasingGroups.server() as u64).contains(&begun),
+        "{begun} checkpoints at the same time"
+    );
     cluster.release_disk_commands();
     cluster.pass(Duration::from_secs(3));
-    assert!(cluster.log.len() as u64 > 3 * RELEASED_AT_ONCE - 10, "the others follow: {}", cluster.log.len());
+    assert!(
+        cluster.log.len() as u64 > 3 * WorkLimit::ReleasingGroups.server() as u64 - 10,
+        "the others follow: {}",
+        cluster.log.len()
+    );
     assert!(
         cluster.files(ONE, FileKind::Journal).len() < most,
         "{} journal files of {most}",

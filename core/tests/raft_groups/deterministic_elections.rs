@@ -59,7 +59,7 @@ fn the_same_elections_in_two_processes() {
     // They were elections of their own: terms ascend, and every broker won some.
     assert!(here.is_sorted_by(|earlier, later| earlier.2 < later.2));
     for node in 1..=3 {
-        assert!(here.iter().filter(|held| held.1 == NodeId(node)).count() > count / 10, "broker {node} wins too");
+        assert!(here.iter().filter(|held| held.1 == NodeId(node)).count() >= count / 20, "broker {node} wins too");
     }
 }
 

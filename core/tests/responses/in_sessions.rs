@@ -39,7 +39,7 @@ fn listed(response: &FetchResponse) -> Vec<Listed> {
 impl Consumer {
     fn new(version: i16, slots: u32) -> Self {
         let mut client = Client::new(1, 3, |_| {});
-        client.cluster.settings.fetch_session_slots = Some(slots);
+        client.cluster.settings.fetch_session_slots = slots;
         client.restart();
         let topic_id = client.id_of("t").expect("the topic exists");
         Self { client, version, topic_id, id: 0, epoch: 0 }

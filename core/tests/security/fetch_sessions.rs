@@ -8,7 +8,7 @@ use super::*;
 use crate::support::requests::{batch, body_of, fetch, produce};
 
 fn with_sessions() -> TestCluster {
-    secured(1, |cluster| cluster.settings.fetch_session_slots = Some(10))
+    secured(1, |cluster| cluster.settings.fetch_session_slots = 10)
 }
 
 /// A request that opens a session for the first partition of a topic.

@@ -91,6 +91,7 @@ impl Lone {
             election_ticks_max: 20,
             heartbeat_ticks: 2,
             append_bytes: APPEND_BYTES,
+            limits: Default::default(),
             mutants: Mutants::default(),
         };
         let ((applied, applied_term), entries) = (recovered.base, recovered.entries.clone());

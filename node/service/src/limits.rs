@@ -94,8 +94,6 @@ pub const PEER_RETRY_MIN: Duration = Duration::from_millis(50);
 pub const PEER_RETRY_MAX: Duration = Duration::from_secs(1);
 /// A connection to a broker is reopened if it accepts or acknowledges no data for this long.
 pub const PEER_STALLED_MAX: Duration = Duration::from_secs(5);
-/// The maximum bytes queued for one connection to a broker. An empty queue also accepts a single larger envelope.
-pub const PEER_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The bytes queued for all brokers together, above which each queue is limited to [`PEER_QUEUE_BYTES_OWN`].
 pub const PEER_QUEUES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The bytes that may be queued for one broker, however much is queued for the others.

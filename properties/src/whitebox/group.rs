@@ -231,6 +231,7 @@ impl Group {
             | Event::Audit(_)
             | Event::Placement(_)
             | Event::DeadLetterWarning { .. }
+            | Event::Committing(_)
             | Event::DeliveryLimitReached { .. }
             | Event::Progress(_) => {}
             Event::Appended { index, term, digest, .. } => self.appended(at, id, (*index, *term), *digest, findings),

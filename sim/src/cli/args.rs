@@ -280,7 +280,7 @@ pub(crate) struct Serve {
 pub(crate) struct ReportArgs {
     #[command(flatten)]
     pub(crate) source: SourceArgs,
-    /// Use a failing seed as it is [default: shrink it first, for up to a minute].
+    /// Use a failing seed, or a run that `fuzz` has saved, as it is [default: shrink it first, for up to 40 seconds].
     #[arg(long)]
     pub(crate) no_shrink: bool,
     /// Disable these kinds of faults, oracles, or rules of an oracle (implies --no-shrink).

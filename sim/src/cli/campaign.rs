@@ -378,7 +378,7 @@ impl Campaign {
             let replay = report::Commands::of_file(file, &plant).replay();
             text += &format!("{}  a branch\n  {}\n", verdict.name().to_uppercase(), tidelog_text::escape(&replay));
         }
-        text + &report::unreached(self.seeds, |name| self.occurred(name))
+        text + &report::unreached(self.seeds + self.branches, |name| self.occurred(name))
     }
 }
 

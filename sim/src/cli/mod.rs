@@ -19,6 +19,7 @@ mod check;
 mod compare;
 #[allow(unreachable_pub, reason = "the node exports the arguments in this shared file")]
 mod completions;
+mod continuations;
 mod expect;
 mod explain;
 mod fuzz;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tidelog_sim::{Outcome, Recording, Scenario, Shape, Verdict};
+use tidelog_sim::{Outcome, Recording, Scenario, Shape, Tally, Verdict};
 pub(crate) use tidelog_sim::{count, failure_sentence as sentence, failure_text as failure, shell_word};
 
 use super::args::{Plant, cargo_run};
@@ -111,10 +111,10 @@ const COVERAGE_SEEDS_MIN: usize = 100;
 
 /// The situations that the code under test marks. Reports list them even if they never occurred.
 pub(crate) fn marked_situations() -> impl Iterator<Item = &'static str> {
-    tidelog_broker::coverage::ALL.iter().copied().chain(tidelog_sim::Tally::defensive_branches())
+    tidelog_broker::coverage::ALL.iter().copied().chain(Tally::defensive_branches()).chain(Tally::limits())
 }
 
-/// Lists the situations and the defensive branches that none of `seeds` seeds reached. Empty if too few seeds ran.
+/// Lists the situations, the defensive branches and the limits that none of `seeds` seeds reached. Empty if too few seeds ran.
 pub(crate) fn unreached(seeds: u64, occurred: impl Fn(&str) -> bool) -> String {
     let line = |heading: &str, mut names: Vec<&str>| {
         names.retain(|name| !occurred(name));
@@ -123,7 +123,8 @@ pub(crate) fn unreached(seeds: u64, occurred: impl Fn(&str) -> bool) -> String {
         if is_listed { format!("{heading}: {}\n", names.join(", ")) } else { String::new() }
     };
     line("situations that never occurred", tidelog_broker::coverage::ALL.to_vec())
-        + &line("defensive branches that no seed reached", tidelog_sim::Tally::defensive_branches().collect())
+        + &line("defensive branches that no seed reached", Tally::defensive_branches().collect())
+        + &line("limits that no run reached", Tally::limits().collect())
 }
 
 /// The outcomes of one `run` command.

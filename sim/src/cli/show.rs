@@ -8,17 +8,24 @@ use tidelog_sim::{Explanation, Outcome, Provenance, Recording};
 use super::args::{ReportArgs, Show};
 use super::report::{self, Commands};
 use super::source::Source;
-use super::{out, shrink};
+use super::{continuations, out, shrink};
 
-/// The CPU time for shrinking a seed.
-const SHRINK_LIMIT: Duration = Duration::from_secs(60);
+/// The CPU time for shrinking a run, and for finding the step that made it fail.
+const SHRINK_LIMIT: Duration = Duration::from_secs(40);
+const EXPLAIN_LIMIT: Duration = Duration::from_secs(20);
 /// The largest saved run that a page contains. Only a recording of `serve` can be larger.
 const EMBEDDED_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) fn show(args: &Show) -> Result<u8, String> {
-    let run = RecordedRun::new(&args.report, Some(&args.output))?;
+    let mut run = RecordedRun::new(&args.report, Some(&args.output))?;
     report::print_warnings(run.recording.warnings());
+    let mut explanation = None;
+    // In the lab, the planned fault or the user's program is the cause.
+    if run.source.lab.is_none() {
+        explanation = continuations::sample_briefly(&run.source, &run.outcome, EXPLAIN_LIMIT);
+    }
     if report::failed(&run.outcome) {
+        explanation.iter().for_each(|explanation| run.recording.explain(explanation));
         print!("{}", report::failure(&run.outcome, Some(&run.recording)));
     } else {
         println!("{} does not fail, so the page has no key events", run.provenance.source);
@@ -26,7 +33,7 @@ pub(crate) fn show(args: &Show) -> Result<u8, String> {
             println!("A seed needs the same --mutant, --brokers, --workload and --without as the run that failed.");
         }
     }
-    run.write_page(&args.output, None)?;
+    run.write_page(&args.output, explanation.as_ref())?;
     Ok(0)
 }
 
@@ -49,7 +56,10 @@ impl RecordedRun {
                 return Err(format!("the page would replace the saved run {}; choose another file", output.display()));
             }
         }
-        let shrinks = source.file.is_none() && !args.no_shrink && args.without.is_empty();
+        // No seed names a branch of a campaign, so its file takes the place of one.
+        let is_unshrunk =
+            source.file.as_ref().is_none_or(|file| file.contains(".branch-") && source.saved.course.is_empty());
+        let shrinks = is_unshrunk && !args.no_shrink && args.without.is_empty();
         Self::of_source(source, shrinks)
     }
 
@@ -63,7 +73,7 @@ impl RecordedRun {
         }
         provenance.source = source.file.as_ref().map_or(seed.clone(), |file| format!("{file} ({seed})"));
         if shrinks {
-            eprintln!("running {seed}; a failure is shrunk for up to a minute (--no-shrink skips that)");
+            eprintln!("running {seed}; a failure is shrunk for up to 40 seconds (--no-shrink skips that)");
             if let Some(shrunk) = shrink::shrink_case(&source.case, &source.plant, Some(SHRINK_LIMIT))? {
                 eprintln!("shrunk {}", shrunk.summary.lines().next().unwrap_or_default());
                 (source.case, source.saved) = (shrunk.case, shrunk.saved_failure);

@@ -26,6 +26,7 @@ mod bit_flips;
 mod broker_state;
 mod bulk_files;
 mod command;
+mod commit_points;
 mod compaction;
 mod connect_cluster;
 mod damage;

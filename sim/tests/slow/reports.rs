@@ -21,7 +21,7 @@ fn assert_key_events(name: &str, phrases: &[&str]) -> String {
 
 #[test]
 fn key_events_of_a_forgotten_vote() {
-    assert_key_events("vote-forgotten", &["voted for replica 1", "elected", "loses power", "restarts", "no vote"]);
+    assert_key_events("vote-forgotten", &["elected", "voted for replica 1", "loses power", "restarts", "no vote"]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 
 use super::Error;
+use crate::commit_point::CommitPoint;
 use crate::id::{FileId, NodeId};
 use crate::object_store::StoreCommand;
 use crate::time::{Duration, Instant, Now};
@@ -68,6 +69,8 @@ pub enum Progress<'a> {
     Bytes(u64, u64),
     /// The command makes a new cut for this reason.
     Retrying(&'a str),
+    /// The command is at a commit point.
+    Committing(CommitPoint),
 }
 
 /// Performs the I/O of a command.

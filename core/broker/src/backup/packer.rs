@@ -8,6 +8,8 @@ use super::Error;
 use super::catalog::{self, Catalog, Chunks};
 use super::format::{BackupId, CHUNKS, Extent, File, Kind, Manifest, Numbered, RUNS, Summary};
 use super::host::{Io, Op};
+use crate::backup::Progress;
+use crate::commit_point::CommitPoint;
 use crate::id::ClusterId;
 use crate::kafka::batch::crc::combine;
 use crate::object_store::StoreCommand;
@@ -177,6 +179,7 @@ impl Packer {
     /// Stores the manifest, which completes the backup.
     pub(super) async fn complete(&mut self, io: &mut Io<'_>, manifest: &Manifest) -> Result<(), Error> {
         self.end_chunk(io).await?;
+        io.host.report(Progress::Committing(CommitPoint::Manifest));
         io.flush().await?;
         let put = manifest.put(self.run.manifest(), &self.summary)?;
         self.require_marker(io).await?;

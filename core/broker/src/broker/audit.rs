@@ -329,9 +329,8 @@ impl<'a> Inspection<'a> {
 
     /// Returns whether the broker has yet to erase removed records from its journal or its bulk files.
     pub fn is_erasing(self) -> bool {
-        let Broker { config, storage, replicas, .. } = self.broker;
-        config.settings.erases_removed_records
-            && storage.journal.as_ref().is_some_and(|it| erasure::is_pending(replicas, it))
+        let Broker { storage, replicas, .. } = self.broker;
+        storage.journal.as_ref().is_some_and(|it| erasure::is_pending(replicas, it))
     }
 
     /// Returns the size of the Raft entries and unwritten batches that the replicas hold in memory.

@@ -376,7 +376,7 @@ impl Broker {
             && !is_registering
             && self.unreported_start().is_none()
         {
-            let due = self.cluster.commands.check_tick(self.now.mono);
+            let due = self.cluster.commands.check_tick(self.now.mono, &self.config.settings.limits);
             // Tiering sends its commands on a schedule of its own.
             let commands = sent.iter().flat_map(|it| &it.commands);
             let decoded = commands.map(|bytes| Command::decode(bytes.clone(), self.config.newest_level));

@@ -45,7 +45,7 @@ impl Broker {
             self.command_finished(purpose, Outcome::CommandTimedOut, out);
         }
         if self.registered() {
-            for command in self.cluster.commands.due(now) {
+            for command in self.cluster.commands.due(now, &self.config.settings.limits) {
                 self.send_command(command);
             }
         }
@@ -166,7 +166,9 @@ impl Broker {
             | Err(_) => {}
         }
         let own = origin.filter(|origin| (origin.node, origin.boot) == (self.config.node, self.boot.counter));
-        if let Some(purpose) = own.and_then(|origin| self.cluster.commands.applied(origin)) {
+        if let Some(purpose) =
+            own.and_then(|origin| self.cluster.commands.applied(origin, &self.config.settings.limits))
+        {
             self.command_finished(purpose, Outcome::CommandApplied(result), out);
         }
     }

@@ -59,7 +59,7 @@ impl Broker {
         self.cluster.announce(None, &status, &self.replicas, &self.config);
         self.cluster.report_high_watermarks(&self.replicas, &self.config);
         self.cluster.report_deletions(&self.replicas, &self.config);
-        self.gossip_moves(status.disk_full);
+        self.gossip_moves(status.disk_full, out);
         self.review_outdated(out);
         self.gossip_report();
         self.cluster.gossip_reachability(now, &self.replicas, &self.config);

@@ -5,9 +5,11 @@ use crate::cluster_view::commands::Purpose;
 use crate::cluster_view::handover::majority_has_space;
 use crate::cluster_view::moves::Health;
 use crate::collections::CollectTree;
+use crate::commit_point::CommitPoint;
 use crate::controller::balance::{Disk, Policy};
 use crate::controller::command::Command;
-use crate::controller::moves::{MoveChange, MoveOutcome, MovesApplied, MovesCommand, PARTITIONS_PER_COMMAND_MAX};
+use crate::controller::moves::Cause;
+use crate::controller::moves::{MoveChange, MoveOutcome, MovesApplied, MovesCommand};
 use crate::disk::DiskSpace;
 use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
@@ -17,9 +19,7 @@ use crate::peer_protocol::moves::{MoveState, MovesStatus};
 use crate::raft::MoveStep;
 use crate::replica::suspended_report;
 use crate::requests::view::View;
-
-/// The most leadership transfers that one request for preferred leaders starts in a gossip round.
-const ELECTIONS_PER_ROUND_MAX: usize = 500;
+use crate::work_limits::WorkLimit;
 
 fn disk(space: Option<DiskSpace>, is_full: bool) -> Disk {
     let (total_bytes, usable_bytes) = space.map_or((0, 0), |it| (it.total_bytes, it.usable_bytes));
@@ -73,7 +73,7 @@ impl Broker {
         if !self.cluster.moves.is_finishing {
             let done = self.replicas.led_moves().filter(|(.., step)| *step == MoveStep::Done);
             let changes = done.map(|(group, index, _)| (group, MoveChange::Finish { index }));
-            let changes = changes.take(PARTITIONS_PER_COMMAND_MAX).collect();
+            let changes = self.config.settings.limits.take(WorkLimit::MovesPerCommand, changes).collect();
             self.cluster.moves.is_finishing = self.submit_moves(changes, Purpose::FinishMoves);
         }
     }
@@ -88,7 +88,7 @@ impl Broker {
         let replicas = &self.replicas;
         let intact = image.moved_partitions().filter(|partition| !replicas.suspended.contains(partition.group));
         let claims = intact.filter_map(|it| Some((it.group, image.due_claim(it, node, replicas.owner(it.group))?)));
-        let claims = claims.take(PARTITIONS_PER_COMMAND_MAX).collect();
+        let claims = self.config.settings.limits.take(WorkLimit::MovesPerCommand, claims).collect();
         self.cluster.moves.is_claiming = self.submit_moves(claims, Purpose::Claim);
     }
 
@@ -104,7 +104,7 @@ impl Broker {
     }
 
     /// Runs the balancer, and adds [`MovesStatus`] to the statuses of this gossip round.
-    pub(super) fn gossip_moves(&mut self, is_disk_full: bool) {
+    pub(super) fn gossip_moves(&mut self, is_disk_full: bool, out: &mut Effects) {
         if self.replicas.level() < FeatureLevel::SCALING {
             return;
         }
@@ -136,6 +136,9 @@ impl Broker {
         }
         for (group, progress) in &mut common.progress {
             progress.state = self.blocking_full_disk(*group).map_or(progress.state, MoveState::DiskFull);
+        }
+        if changes.iter().any(|(_, change)| matches!(change, MoveChange::Reassign { cause: Cause::Rebuild, .. })) {
+            out.event(Event::Committing(CommitPoint::Rebuild));
         }
         self.cluster.moves.balancer.is_proposing |= self.submit_moves(changes, Purpose::Balance);
         let is_asking = |(_, status): (NodeId, &MovesStatus)| status.wants_usage || !status.inquiries.is_empty();
@@ -201,8 +204,9 @@ impl Broker {
         if status == MovesStatus::default() {
             return;
         }
+        let limits = self.config.settings.limits.clone();
         let transfers = status.elections.iter().filter(|group| self.elect_preferred_leader(**group));
-        transfers.take(ELECTIONS_PER_ROUND_MAX).for_each(drop);
+        limits.take(WorkLimit::TransfersPerRound, transfers).for_each(drop);
         self.requests.changed |= !status.replicas.is_empty() || status.usage.is_some();
         self.cluster.moves.reports.insert(from, status, self.now.mono);
     }

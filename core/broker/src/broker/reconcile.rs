@@ -8,10 +8,10 @@ use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
 use crate::halt::Halt;
 use crate::id::{Index, ProducerId, RaftGroupId, ReplicaId};
-use crate::limits::REPLICAS_PER_STEP_MAX;
 use crate::mutants::Mutant;
 use crate::replica::Assignment;
 use crate::retention_settings::replica_defaults;
+use crate::work_limits::WorkLimit;
 
 /// A topic's name and a partition number.
 type PartitionName = (String, usize);
@@ -20,7 +20,7 @@ impl Broker {
     /// Starts, reconfigures and removes local replicas to match the metadata image. If there are many to start or
     /// remove, the next tick continues.
     pub(super) fn reconcile(&mut self, out: &mut Effects) {
-        self.reconcile_up_to(REPLICAS_PER_STEP_MAX, out);
+        self.reconcile_up_to(self.config.settings.limits.get(WorkLimit::ReplicasPerStep), out);
     }
 
     /// Like [`Self::reconcile`], starting at most `count` replicas and removing at most as many.
@@ -37,6 +37,7 @@ impl Broker {
         self.reconfigure_replicas();
         let is_unfinished = self.reconcile_moved(count, out);
         let (wanted, deleted) = (self.unstarted_replicas(count), self.deleted_replicas(count));
+        self.config.settings.limits.is_reached(WorkLimit::ReplicasPerStep, wanted.len().max(deleted.len()));
         self.replicas.unreconciled = is_unfinished || wanted.len() == count || deleted.len() == count;
         for (group, name) in deleted {
             self.with_replicas(out, |replicas, cx| replicas.keep_by_name(group, name, cx));

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::view::BrokerView;
 use super::{Broker, JobOwner, Phase};
 use crate::cluster_view::commands::Purpose;
+use crate::commit_point::CommitPoint;
 use crate::controller::configs::TimestampType;
 use crate::coordinator::sequence::TxnSequence;
 use crate::coverage;
@@ -24,6 +25,17 @@ use crate::time::Duration;
 
 /// The size of a marker in the log.
 const MARKER_BYTES: usize = 78;
+
+fn commit_point(action: &Action) -> Option<CommitPoint> {
+    match action {
+        Action::Command { .. } => Some(CommitPoint::Command),
+        Action::ProposeGroupWrites { .. } => Some(CommitPoint::GroupWrite),
+        Action::ProposeTxnWrite { .. } => Some(CommitPoint::TransactionWrite),
+        Action::ProposeMarker { .. } => Some(CommitPoint::Marker),
+        Action::ProposeShareOperations { .. } => Some(CommitPoint::ShareWrite),
+        _ => None,
+    }
+}
 
 impl Broker {
     /// Starts a request, and takes its contents.
@@ -120,6 +132,9 @@ impl Broker {
 
     /// Executes a handler's action. Returns its outcome if that is available immediately.
     fn execute(&mut self, action: Action, out: &mut Effects) -> Option<(Waiter, Outcome)> {
+        if let Some(point) = commit_point(&action) {
+            out.event(Event::Committing(point));
+        }
         match action {
             Action::Propose { group, waiter, batch, transaction } => {
                 self.propose(group, waiter, batch, transaction);

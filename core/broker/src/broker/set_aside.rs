@@ -16,9 +16,8 @@ use crate::id::{FileId, Index, Offset, RaftGroupId};
 use crate::journal::Entry;
 use crate::kafka::batch::Batch;
 use crate::log::{Read, ReadError, ReadId, end_offset};
+use crate::work_limits::WorkLimit;
 
-/// The size of one read.
-const PIECE_BYTES: u64 = 4 * 1024 * 1024;
 /// About the most that is kept of one replica. After a recovery without a survivor, the whole log would qualify.
 const KEPT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
@@ -110,7 +109,12 @@ impl Broker {
     fn continue_set_aside(&mut self, end: Offset, out: &mut Effects) {
         let Some(copy) = &mut self.set_aside else { return };
         if let (Step::Idle, Some(replica)) = (&copy.step, self.replicas.read(copy.group)) {
-            match replica.machine.log.read(copy.next, end, PIECE_BYTES, true) {
+            let limits = &self.config.settings.limits;
+            if copy.len > 0 && copy.next < end {
+                limits.note_reached(WorkLimit::SetAsideBytes);
+            }
+            let bytes = limits.get(WorkLimit::SetAsideBytes) as u64;
+            match replica.machine.log.read(copy.next, end, bytes, true) {
                 Read::Ready(piece) => copy.read(Ok(piece)),
                 Read::Pending(read) => copy.step = Step::Reading(read),
                 Read::AtEnd | Read::OutOfRange => copy.read(Ok(Vec::new())),

@@ -16,7 +16,6 @@ use crate::id::{Index, NodeId, RaftGroupId, Term};
 use crate::journal::{Journal, Ticket};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
-use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
 use crate::log::{self, BACKUP_READS, UPLOAD_READS};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::{AppendInfo, Outcome};
@@ -473,7 +472,8 @@ impl Broker {
             let to = envelope.to;
             // A replica on this broker's previous disk may still be a member. Messages addressed to it are dropped.
             if !envelope.is_empty() && to != self.config.node {
-                envelope.split(ENVELOPE_PAYLOAD_BYTES_MAX, |envelope| out.push(Effect::Send { to, envelope }));
+                let limits = &self.config.settings.limits;
+                envelope.split(limits, |envelope| out.push(Effect::Send { to, envelope }));
             }
         }
         self.schedule_wake(running, out);

@@ -10,11 +10,10 @@ use bytes::Bytes;
 use crate::controller::command::{Command, Origin};
 use crate::raft::Token;
 use crate::time::{Duration, Instant};
+use crate::work_limits::{WorkLimit, WorkLimits};
 
 /// The most commands accepted from one envelope.
 pub(crate) const COMMANDS_PER_ENVELOPE_MAX: usize = 1_000;
-/// Only this many of the oldest commands are sent, so that a request for many topics is applied over several steps.
-const IN_FLIGHT_MAX: usize = 200;
 /// The interval at which a pending command is resent.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
@@ -67,8 +66,8 @@ impl Commands {
     }
 
     /// Returns the commands to send or resend now, and schedules their next retry.
-    pub(crate) fn due(&mut self, now: Instant) -> Vec<Bytes> {
-        let due = self.open.values_mut().take(IN_FLIGHT_MAX).filter(|open| open.next_send <= now);
+    pub(crate) fn due(&mut self, now: Instant, limits: &WorkLimits) -> Vec<Bytes> {
+        let due = limits.take(WorkLimit::CommandsInFlight, self.open.values_mut()).filter(|open| open.next_send <= now);
         due.map(|submission| {
             submission.next_send = now + RETRY_AFTER;
             submission.command.clone()
@@ -77,8 +76,8 @@ impl Commands {
     }
 
     /// Removes an applied command of this broker and returns its purpose, if it was still pending.
-    pub(crate) fn applied(&mut self, origin: Origin) -> Option<Purpose> {
-        self.has_unsent |= self.open.len() > IN_FLIGHT_MAX;
+    pub(crate) fn applied(&mut self, origin: Origin, limits: &WorkLimits) -> Option<Purpose> {
+        self.has_unsent |= limits.is_exceeded(WorkLimit::CommandsInFlight, self.open.len());
         self.open.remove(&origin.sequence).map(|submission| submission.purpose)
     }
 
@@ -112,9 +111,10 @@ impl Commands {
 
     /// Asserts after a tick of a registered broker that no send or deadline is overdue. Returns the number of commands
     /// sent.
-    pub(crate) fn check_tick(&self, now: Instant) -> usize {
+    pub(crate) fn check_tick(&self, now: Instant, limits: &WorkLimits) -> usize {
         assert!(self.open.values().all(|open| now < open.deadline), "no command outlives its deadline");
-        assert!(self.open.values().take(IN_FLIGHT_MAX).all(|open| now < open.next_send), "no command is overdue");
+        let mut in_flight = self.open.values().take(limits.get(WorkLimit::CommandsInFlight));
+        assert!(in_flight.all(|open| now < open.next_send), "no command is overdue");
         self.open.values().filter(|open| open.next_send == now + RETRY_AFTER).count()
     }
 }
@@ -132,7 +132,7 @@ mod tests {
         let after = |ms| Instant(0) + Duration::from_millis(ms);
         let (mut commands, purpose) = (Commands::default(), Purpose::RenewReplicas);
         commands.submit(&command, purpose, after(0), after(500));
-        let sent = |commands: &mut Commands, ms| commands.due(after(ms)).len();
+        let sent = |commands: &mut Commands, ms| commands.due(after(ms), &WorkLimits::default()).len();
         assert_eq!([0, 1, 199, 200, 201].map(|ms| sent(&mut commands, ms)), [1, 0, 0, 1, 0]);
         assert_eq!(commands.take_expired(after(499)), []);
         assert_eq!(commands.take_expired(after(500)), [purpose]);
@@ -143,14 +143,14 @@ mod tests {
     fn command_beyond_the_limit_is_sent_when_an_earlier_one_is_applied() {
         let origin = |sequence| Origin { node: NodeId(1), boot: 1, sequence };
         let command = |sequence| Command::AllocateProducerIds(AllocateProducerIds { origin: origin(sequence) });
-        let (mut commands, now, last) = (Commands::default(), Instant(0), IN_FLIGHT_MAX as u64);
+        let (mut commands, now, last) = (Commands::default(), Instant(0), WorkLimit::CommandsInFlight.server() as u64);
         for sequence in 0..=last {
             commands.submit(&command(sequence), Purpose::RenewReplicas, now, Instant(u64::MAX));
         }
-        assert_eq!(commands.due(now).len(), IN_FLIGHT_MAX);
+        assert_eq!(commands.due(now, &WorkLimits::default()).len(), WorkLimit::CommandsInFlight.server());
         commands.has_unsent = false;
-        commands.applied(origin(0));
+        commands.applied(origin(0), &WorkLimits::default());
         assert!(commands.has_unsent);
-        assert_eq!(commands.due(now), [command(last).encode()]);
+        assert_eq!(commands.due(now, &WorkLimits::default()), [command(last).encode()]);
     }
 }

@@ -10,9 +10,7 @@ use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::raft::Conf;
 use crate::replica::{Replica, Replicas};
 use crate::time::Instant;
-
-/// The maximum number of transfers started in one gossip round. Each costs an election.
-const TRANSFERS_PER_ROUND_MAX: usize = 500;
+use crate::work_limits::WorkLimit;
 
 /// Returns whether a majority of the voters is on brokers for which `is_full` is false.
 pub(crate) fn majority_has_space(conf: &Conf, is_full: impl Fn(NodeId) -> bool) -> bool {
@@ -55,6 +53,7 @@ fn transfer(
         let chosen = crate::rng::mix(group.0).checked_rem(eligible.len() as u64)?;
         Some((group, eligible[chosen as usize]))
     };
-    let transfers: Vec<_> = replicas.iter().filter_map(transferee).take(TRANSFERS_PER_ROUND_MAX).collect();
+    let transfers: Vec<_> =
+        config.settings.limits.take(WorkLimit::TransfersPerRound, replicas.iter().filter_map(transferee)).collect();
     transfers.into_iter().filter(|(group, member)| replicas.transfer_leadership_to(*group, *member)).count()
 }

@@ -511,6 +511,7 @@ impl Fixture {
             election_ticks_max: 20,
             heartbeat_ticks: 2,
             append_bytes: 1 << 20,
+            limits: Default::default(),
             mutants: Default::default(),
         };
         let raft = &RaftGroup::new(setup, Recovered::default());

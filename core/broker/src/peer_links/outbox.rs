@@ -14,15 +14,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::id::{Index, RaftGroupId, ReplicaId, Term};
 use crate::mutants::{Mutant, Mutants};
 use crate::peer_protocol::{CoordinatorMessage, Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
+use crate::work_limits::{WorkLimit, WorkLimits};
 
 /// The estimated memory overhead of each envelope, message and entry, on top of its payload.
 const OVERHEAD_BYTES: usize = 64;
-/// From this size on, a message is worth checking for repetitions, and too large for the control lane.
-const LARGE_BYTES: usize = 4 * 1024;
-/// The most bytes in an envelope of the data lane, unless one message is larger.
-const ENVELOPE_BYTES: usize = 512 * 1024;
-/// The number of sent messages whose repetitions are recognized.
-const REMEMBERED_MAX: usize = 256;
 
 /// One of the two connections of a link.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -135,6 +130,7 @@ struct Unconfirmed {
 #[derive(Default, Debug)]
 pub struct Outbox {
     mutants: Mutants,
+    limits: WorkLimits,
     envelopes_max: usize,
     control: VecDeque<Envelope>,
     control_bytes: usize,
@@ -153,8 +149,8 @@ pub struct Outbox {
 
 impl Outbox {
     /// Creates an outbox whose control lane holds up to `envelopes_max` envelopes.
-    pub fn new(envelopes_max: usize, mutants: Mutants) -> Self {
-        Self { mutants, envelopes_max, ..Self::default() }
+    pub fn new(envelopes_max: usize, limits: WorkLimits, mutants: Mutants) -> Self {
+        Self { mutants, limits, envelopes_max, ..Self::default() }
     }
 
     /// Whether the host must open the connection of the data lane.
@@ -180,11 +176,14 @@ impl Outbox {
         self.dropped
     }
 
-    /// Queues an envelope. Each lane holds up to `bytes_max` bytes, or one envelope or message of any size.
+    /// Queues an envelope. Each lane holds up to `bytes_max` bytes and up to [`WorkLimit::LinkBytes`], or one envelope or
+    /// message of any size.
     pub fn push(&mut self, mut envelope: Envelope, bytes_max: usize) {
+        let limits = self.limits.clone();
+        let is_too_much = |bytes: usize| bytes > bytes_max || limits.is_exceeded(WorkLimit::LinkBytes, bytes);
         if envelope.formation.is_none() && !self.mutants.planted(Mutant::HeartbeatsBehindBatches) {
             self.take_data(&mut envelope);
-            while self.data_bytes > bytes_max && self.data.len() > 1 {
+            while self.data.len() > 1 && is_too_much(self.data_bytes) {
                 self.drop_last();
             }
             if envelope.is_empty() {
@@ -192,8 +191,8 @@ impl Outbox {
             }
         }
         let bytes = envelope_bytes(&envelope);
-        let fits = self.control.len() < self.envelopes_max && self.control_bytes + bytes <= bytes_max;
-        if fits || self.control.is_empty() {
+        let fits = || self.control.len() < self.envelopes_max && !is_too_much(self.control_bytes + bytes);
+        if self.control.is_empty() || fits() {
             self.control_bytes += bytes;
             self.control.push_back(envelope);
         } else {
@@ -204,10 +203,13 @@ impl Outbox {
     fn take_data(&mut self, envelope: &mut Envelope) {
         let Envelope { cluster, from, to, format, newest, .. } = *envelope;
         self.header = Some(Envelope { cluster, from, to, format, newest, ..Envelope::default() });
+        let limits = self.limits.clone();
         let is_idle = self.data.is_empty() && !self.is_writing;
         let is_data = |message: &mut GroupMessage| match message.raft.kind {
             // A request that waits for the controller must not wait for a batch.
-            MessageKind::Append if message.group == RaftGroupId::CONTROLLER => raft_bytes(message) >= LARGE_BYTES,
+            MessageKind::Append if message.group == RaftGroupId::CONTROLLER => {
+                limits.is_reached(WorkLimit::LargeMessageBytes, raft_bytes(message))
+            }
             MessageKind::Append | MessageKind::Entries => true,
             // This lets one write carry the entries and the acknowledgements of a step.
             MessageKind::AppendResponse => is_idle && message.group != RaftGroupId::CONTROLLER,
@@ -243,7 +245,7 @@ impl Outbox {
 
     fn enqueue(&mut self, item: Item) {
         let bytes = item.bytes();
-        if bytes >= LARGE_BYTES && !self.unconfirmed.keys.insert(item.key()) {
+        if self.limits.is_reached(WorkLimit::LargeMessageBytes, bytes) && !self.unconfirmed.keys.insert(item.key()) {
             // The receiver may have ignored the original. After a receipt, the next repetition passes.
             self.unconfirmed.is_receipt_wanted = self.unconfirmed.confirming.is_none();
             return;
@@ -267,7 +269,7 @@ impl Outbox {
     fn drop_last(&mut self) {
         let Some(((_, id), (item, bytes))) = self.data.pop_last() else { return };
         self.dropped += 1;
-        if bytes >= LARGE_BYTES {
+        if self.limits.is_reached(WorkLimit::LargeMessageBytes, bytes) {
             self.unconfirmed.keys.remove(&item.key());
         }
         if let Some(flow) = self.flows.get_mut(&id) {
@@ -307,13 +309,13 @@ impl Outbox {
         let mut envelope = self.header.clone()?;
         let mut total = 0;
         while let Some(first) = self.data.first_entry()
-            && (total == 0 || total + first.get().1 <= ENVELOPE_BYTES)
+            && (total == 0 || !self.limits.is_exceeded(WorkLimit::DataEnvelopeBytes, total + first.get().1))
         {
             let ((end, id), (item, bytes)) = first.remove_entry();
             total += bytes;
             self.virtual_time = (self.virtual_time + (bytes / self.flows.len()) as u64).max(end - bytes as u64);
             self.release(id, bytes);
-            if bytes >= LARGE_BYTES {
+            if self.limits.is_reached(WorkLimit::LargeMessageBytes, bytes) {
                 self.remember(item.key());
             }
             match item {
@@ -328,7 +330,7 @@ impl Outbox {
     fn remember(&mut self, key: Key) {
         let Unconfirmed { keys, sent, .. } = &mut self.unconfirmed;
         sent.push_back(key);
-        if sent.len() > REMEMBERED_MAX
+        if self.limits.is_exceeded(WorkLimit::RememberedMessages, sent.len())
             && let Some(oldest) = sent.pop_front()
         {
             keys.remove(&oldest);
@@ -354,6 +356,10 @@ impl Outbox {
     /// Drops everything, because the connections have ended or could not be opened. The messages are stale by then.
     pub fn clear(&mut self) {
         let dropped = self.dropped + (self.control.len() + self.data.len()) as u64;
-        *self = Self { dropped, header: self.header.take(), ..Self::new(self.envelopes_max, self.mutants) };
+        *self = Self {
+            dropped,
+            header: self.header.take(),
+            ..Self::new(self.envelopes_max, self.limits.clone(), self.mutants)
+        };
     }
 }

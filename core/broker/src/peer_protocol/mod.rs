@@ -26,6 +26,7 @@ use crate::formation::Message;
 use crate::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_BYTES_MAX;
+use crate::work_limits::{WorkLimit, WorkLimits};
 use snapshot::{decode_snapshot_message, encode_snapshot_message, piece};
 
 pub use crate::segment_range::SegmentRange;
@@ -328,14 +329,14 @@ impl Envelope {
             && self.formation.is_none()
     }
 
-    /// Splits the envelope and passes the parts to `send` in order. Each part has at most `bytes_max` payload bytes,
-    /// unless a single message is larger.
-    pub fn split(self, bytes_max: usize, mut send: impl FnMut(Self)) {
+    /// Splits the envelope and passes the parts to `send` in order. Each part has at most [`WorkLimit::EnvelopeBytes`] of
+    /// payload, unless a single message is larger.
+    pub fn split(self, limits: &WorkLimits, mut send: impl FnMut(Self)) {
         let payload_bytes = |message: &GroupMessage| -> usize {
             message.raft.entries.iter().map(|entry| entry.data.len() + entry.context.len() + 16).sum()
         };
         let others = self.commands.iter().chain(self.copies.iter().filter_map(piece)).map(Bytes::len);
-        if self.messages.iter().map(payload_bytes).chain(others).sum::<usize>() <= bytes_max {
+        if !limits.is_exceeded(WorkLimit::EnvelopeBytes, self.messages.iter().map(payload_bytes).chain(others).sum()) {
             return send(self);
         }
         let Self { cluster, from, to, format, newest, .. } = self;
@@ -351,7 +352,7 @@ impl Envelope {
         }];
         let mut bytes = 0;
         let mut reserve = |parts: &mut Vec<Self>, more: usize| {
-            if bytes > 0 && bytes + more > bytes_max {
+            if bytes > 0 && limits.is_exceeded(WorkLimit::EnvelopeBytes, bytes + more) {
                 parts.push(empty());
                 bytes = 0;
             }
@@ -608,7 +609,7 @@ mod tests {
             ..Envelope::default()
         };
         let mut parts = Vec::new();
-        envelope.clone().split(1_000, |part| parts.push(part));
+        envelope.clone().split(&WorkLimits::new(&|_| 1_000), |part| parts.push(part));
         let sizes: Vec<usize> = parts.iter().map(|part| part.encode().iter().skip(1).map(Bytes::len).sum()).collect();
         assert_eq!(sizes, [900, 2_000, 510]);
         let merged = parts.into_iter().reduce(|mut all, part| {

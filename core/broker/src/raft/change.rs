@@ -119,6 +119,15 @@ impl Change {
         (change != Self { asked, ..Self::default() }).then_some(change)
     }
 
+    /// Returns whether most of the voters that remain after this change are ready, or the change takes no vote away.
+    /// Otherwise they could commit nothing, not even the change that leaves the joint configuration.
+    pub(super) fn keeps_majority(&self, conf: &Conf, is_ready: &dyn Fn(ReplicaId) -> bool) -> bool {
+        let stays = |replica: &&ReplicaId| !self.removed.contains(replica) && !self.learning.contains(replica);
+        let voters = conf.voters.iter().chain(&self.promoted).filter(stays);
+        conf.voters.iter().all(|voter| stays(&voter))
+            || voters.clone().filter(|voter| is_ready(**voter)).count() * 2 > voters.count()
+    }
+
     /// Returns whether `conf` matches `target` and is not a joint configuration.
     pub fn is_complete(conf: &Conf, target: &[Member]) -> bool {
         conf.outgoing.is_empty()

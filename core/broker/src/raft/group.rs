@@ -38,6 +38,7 @@ use crate::journal::{self, Journal, Ticket};
 use crate::limits::LAST_RESORT_ELECTIONS;
 use crate::mutants::Mutant;
 use crate::rng::mix;
+use crate::work_limits::WorkLimit;
 
 pub(crate) use self::conflicts::Conflict;
 pub(crate) use self::moves::{MoveGoal, MoveStep};
@@ -120,12 +121,8 @@ impl std::fmt::Debug for RaftGroup {
     }
 }
 
-/// The maximum number of append messages in flight to one member.
-const MESSAGES_INFLIGHT_MAX: usize = 64;
 /// The maximum size of a leader's uncommitted entries.
 const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// The maximum size of the committed entries in one `Ready`.
-const COMMITTED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// How far an offline recovery of the controller advances the term, so that it is above that of any former voter.
 pub(crate) const CONTROLLER_TERMS_SKIPPED: u64 = 1 << 16;
 
@@ -139,9 +136,9 @@ fn raft_config(setup: &Setup, applied: Index) -> raft::Config {
         applied: applied.0,
         // raft-rs rejects a message size limit above the uncommitted size limit.
         max_size_per_msg: setup.append_bytes.min(UNCOMMITTED_BYTES_MAX),
-        max_inflight_msgs: MESSAGES_INFLIGHT_MAX,
+        max_inflight_msgs: setup.limits.get(WorkLimit::AppendsInFlight),
         max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
-        max_committed_size_per_ready: COMMITTED_BYTES_MAX,
+        max_committed_size_per_ready: setup.limits.get(WorkLimit::AppliedBytes) as u64,
         check_quorum: true,
         pre_vote: true,
         ..raft::Config::default()
@@ -634,6 +631,9 @@ impl RaftGroup {
     fn emit_committed(&mut self, committed: Vec<Entry>, output: &mut Output) -> Vec<Entry> {
         let mut changes = Vec::new();
         output.committed.reserve(committed.len());
+        if self.checks {
+            note_limits(self, &committed);
+        }
         for entry in committed {
             let change = entry.get_entry_type() != EntryType::EntryNormal;
             if change {
@@ -747,5 +747,14 @@ impl RaftGroup {
         if !self.leading() {
             assert!(self.pending.is_empty(), "only a leader may have pending proposals");
         }
+    }
+}
+
+/// Records whether the limits that raft-rs enforces are reached.
+fn note_limits(group: &RaftGroup, committed: &[Entry]) {
+    let limits = &group.setup.limits;
+    limits.is_reached(WorkLimit::AppliedBytes, committed.iter().map(|entry| entry.data.len()).sum());
+    if group.raw.raft.prs().iter().any(|(_, progress)| progress.ins.full()) {
+        limits.note_reached(WorkLimit::AppendsInFlight);
     }
 }

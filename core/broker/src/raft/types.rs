@@ -6,6 +6,7 @@ use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal;
 use crate::mutants::Mutants;
 use crate::peer_protocol::GroupMessage;
+use crate::work_limits::WorkLimits;
 
 use super::conf::Conf;
 
@@ -32,6 +33,8 @@ pub struct Setup {
     pub heartbeat_ticks: u32,
     /// The maximum size of the entries in one append message. A single larger entry is still sent.
     pub append_bytes: u64,
+    /// The limits on work.
+    pub limits: WorkLimits,
     /// Planted bugs.
     pub mutants: Mutants,
 }

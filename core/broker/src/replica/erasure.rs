@@ -9,7 +9,9 @@
 //! removed just after that beginning is covered by the next erasure, which is forced in the third round.
 
 use super::{Cx, Replica, Replicas};
+use crate::commit_point::CommitPoint;
 use crate::controller::image::Image;
+use crate::event::Event;
 use crate::id::{Index, Offset, RaftGroupId};
 use crate::journal::Journal;
 use crate::time::{Duration, Instant};
@@ -86,11 +88,9 @@ pub(crate) fn is_pending(replicas: &Replicas, journal: &Journal) -> bool {
 
 /// Runs on each tick.
 pub(crate) fn tick(replicas: &mut Replicas, cx: &mut Cx<'_>) {
-    if !cx.config.settings.erases_removed_records {
-        return;
-    }
     if replicas.eraser.is_running && !cx.journal.is_erasing() {
         replicas.eraser.is_running = false;
+        cx.out.event(Event::Committing(CommitPoint::ErasureEnd));
         replicas.running.values_mut().for_each(|replica| replica.erased_below.now = replica.erased_below.next);
     }
     if let Some((controller, image)) = replicas.get(RaftGroupId::CONTROLLER).zip(replicas.image())

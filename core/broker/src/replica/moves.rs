@@ -14,10 +14,7 @@ use crate::level::FeatureLevel;
 use crate::object_store::StoreHealth;
 use crate::peer_protocol::moves::CopyReport;
 use crate::raft::{Member, MoveGoal, MoveStep};
-
-/// The most learners that the leaders on one broker fill on one other broker at once. Each costs a checkpoint, pins
-/// files and keeps entries in memory.
-const LEARNERS_PER_BROKER_MAX: usize = 32;
+use crate::work_limits::WorkLimit;
 
 /// The moves that concern this broker's replicas.
 #[derive(Default, Debug)]
@@ -126,8 +123,9 @@ impl Replicas {
         let learners_in_target = target.iter().filter(|member| replica.raft.conf().learners.contains(&member.1));
         damaged.extend(learners_in_target.filter(|member| lacks_store(member.0)).map(|member| member.1));
         let may_join = |node: NodeId| {
-            let has_turn =
-                learners.get(&node).is_none_or(|count| *count < cx.config.settings.scaled(LEARNERS_PER_BROKER_MAX));
+            let has_turn = learners
+                .get(&node)
+                .is_none_or(|count| !cx.config.settings.limits.is_reached(WorkLimit::LearnersPerBroker, *count));
             has_turn && health.is_up(node) && !health.has_full_disk(node) && !lacks_store(node)
         };
         let joining = target.iter().find(|member| !replica.raft.conf().contains(member.1) && may_join(member.0));

@@ -83,7 +83,7 @@ pub(crate) fn receive(replicas: &mut Replicas, node: NodeId, message: SnapshotMe
     let SnapshotMessage { group, from, to, index, body: SnapshotBody::Repair(message) } = message else { return };
     let Some(replica) = replicas.running.get_mut(&group) else { return };
     if replica.raft.validate_sender(node, group, from, to).is_err() {
-        return replicas.reject_message(group, node, cx);
+        return super::transfer::ignore_stranger(replicas);
     }
     let peer = (node, from);
     let has_no_segments = replica.is_state_lost() && replica.machine.log.segment_count() == 0;

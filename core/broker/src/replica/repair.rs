@@ -33,12 +33,13 @@ use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::journal::Entry;
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
-use crate::limits::{COPIES_IN_MAX, COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
+use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::log::Rebuilder;
 use crate::peer_protocol::{MessageKind, RaftMessage, RepairMessage, SnapshotBody, SnapshotMessage};
 use crate::raft::{Committed, Offered, RaftGroup, Token};
 use crate::requests::view::Damage;
 use crate::time::{Duration, Instant};
+use crate::work_limits::WorkLimit;
 
 /// The damage of one replica and the progress of its repair.
 #[derive(Debug, Default)]
@@ -299,7 +300,12 @@ impl Replicas {
             self.repair(group, cx);
             if self.level() >= FeatureLevel::LAST_COPY {
                 rebuilding -= usize::from(is_rebuilding(self, group));
-                rebuild::tick(self, group, rebuilding < COPIES_IN_MAX, cx);
+                rebuild::tick(
+                    self,
+                    group,
+                    !cx.config.settings.limits.is_reached(WorkLimit::SnapshotDownloads, rebuilding),
+                    cx,
+                );
                 rebuilding += usize::from(is_rebuilding(self, group));
             }
         }

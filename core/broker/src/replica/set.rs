@@ -36,7 +36,7 @@ use crate::event::Event;
 use crate::id::{FileId, FileIds, NodeId, RaftGroupId};
 use crate::journal::Ticket;
 use crate::level::FeatureLevel;
-use crate::limits::{RELEASE_SHARE, RELEASED_AT_ONCE, RELEASED_STATE_MAX};
+use crate::limits::RELEASE_SHARE;
 use crate::log::Log;
 use crate::mutants::Mutant;
 use crate::partition::producers::Producers;
@@ -44,6 +44,7 @@ use crate::partition::state_machine::{ReplicatedState, Unknown};
 use crate::peer_protocol::{GroupMessage, SnapshotMessage};
 use crate::raft::RaftGroup;
 use crate::time::Instant;
+use crate::work_limits::WorkLimit;
 
 /// The files of a removed replica. They are deleted once the journal has durably dropped the Raft group and no disk
 /// operation uses them.
@@ -91,15 +92,13 @@ pub(crate) struct Loads {
     pub(crate) checkpointing: u64,
 }
 
-/// Above this many logs with unwritten batches, a tick does not flush them all. Only the second part is scaled down.
-const FLUSHED_LOGS_MAX: (usize, usize) = (8, 120);
 /// Delayed writes may take this fraction of the size at which producers are muted.
 const DELAYED_SHARE: u64 = 4;
 
 impl Loads {
     /// Returns whether logs should collect the batches of several ticks, because each would write only a few.
     pub(super) fn may_delay_writes(&self, cx: &Cx<'_>) -> bool {
-        self.groups.len() > FLUSHED_LOGS_MAX.0 + cx.config.settings.scaled(FLUSHED_LOGS_MAX.1)
+        cx.config.settings.limits.is_exceeded(WorkLimit::FlushedLogs, self.groups.len())
             && self.unwritten_bytes < cx.config.settings.unwritten_bytes_max / DELAYED_SHARE
     }
 
@@ -412,11 +411,14 @@ impl Replicas {
         let needed = cx.journal.files_needed();
         self.released_at = needed;
         let pinning = cx.journal.groups_pinning_oldest();
-        let at_once = (pinning.len() as u64 / RELEASE_SHARE).max(RELEASED_AT_ONCE);
+        let limits = &cx.config.settings.limits;
+        let share = pinning.len() as u64 / RELEASE_SHARE;
         let mut encoded = 0;
         for group in pinning {
             if let Some(replica) = self.running.get_mut(&group) {
-                if replica.can_release() && (self.loads.checkpointing >= at_once || encoded >= RELEASED_STATE_MAX) {
+                let busy = self.loads.checkpointing;
+                let has_many = || busy >= share && limits.is_reached(WorkLimit::ReleasingGroups, busy as usize);
+                if replica.can_release() && (has_many() || limits.is_reached(WorkLimit::ReleasedState, encoded)) {
                     continue;
                 }
                 let idle = replica.checkpoint == Checkpoint::Idle;

@@ -255,7 +255,7 @@ impl Replicas {
         // Brokers act on the controller's entries, and in a cluster with racks, consumers read from followers.
         let has_follower_readers =
             group == RaftGroupId::CONTROLLER || (cx.config.settings.follower_fetching && cx.config.rack.is_some());
-        replica.raft.defer_commit_notices(cx.config.settings.defers_commit_notices && !has_follower_readers);
+        replica.raft.defer_commit_notices(!has_follower_readers);
         // The controller is exempt, because the cut of a backup commits an entry to its log during the hold.
         replica.raft.holds_proposals = self.hold.is_on && group != RaftGroupId::CONTROLLER;
         if replica.raft.holds_proposals {

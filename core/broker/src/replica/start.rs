@@ -210,6 +210,7 @@ impl Replicas {
             election_ticks_max: settings.election_ticks_max,
             heartbeat_ticks: settings.heartbeat_ticks,
             append_bytes: settings.append_bytes,
+            limits: settings.limits.clone(),
             mutants: cx.config.mutants,
         };
         let segment_bytes = settings.segment_bytes(&config);

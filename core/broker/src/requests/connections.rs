@@ -14,14 +14,12 @@ use crate::coordinator::sequence::TxnSequence;
 use crate::effect::{Effect, Effects};
 use crate::id::{ConnId, ProducerId, RequestId};
 use crate::kafka::{ApiKey, ErrorCode, Response, ResponseBody};
-use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_REQUESTS_MAX, TURNED_AWAY_MAX};
+use crate::limits::{CONNECTION_BYTES_MAX, TURNED_AWAY_MAX};
 use crate::mutants::{Mutant, Mutants};
 use crate::security::Identity;
 use crate::security::authorizer::Session;
 use crate::time::{Duration, Instant};
-
-/// The bytes that any connection may have in flight.
-const WINDOW_BYTES_MIN: u64 = 2 * 1024 * 1024;
+use crate::work_limits::{WorkLimit, WorkLimits};
 
 /// Returns whether a response lacks the leader, coordinator or producer id that was requested, if one was.
 fn has_lookup_failed(response: &ResponseBody) -> Option<bool> {
@@ -67,6 +65,7 @@ impl InFlight {
 #[derive(Debug, Default)]
 struct Connection {
     session: Arc<Session>,
+    limits: WorkLimits,
     /// Counts up in the order in which the connections were opened, which their ids need not follow.
     number: u64,
     in_flight: VecDeque<InFlight>,
@@ -148,12 +147,12 @@ impl Connection {
     /// The most bytes in flight: about those of the last second. On a slow link, more would wait until they time out,
     /// and then be replicated again.
     fn window(&self) -> u64 {
-        self.completed_bytes.clamp(WINDOW_BYTES_MIN, CONNECTION_BYTES_MAX)
+        self.completed_bytes.clamp(self.limits.get(WorkLimit::ConnectionBytes) as u64, CONNECTION_BYTES_MAX)
     }
 
     /// Whether both the request count and the bytes in flight are below half their limits, so that reading may resume.
     fn is_below_low_watermark(&self) -> bool {
-        self.in_flight.len() < CONNECTION_REQUESTS_MAX / 2 && self.bytes < self.window() / 2
+        self.in_flight.len() < self.limits.get(WorkLimit::ConnectionRequests) / 2 && self.bytes < self.window() / 2
     }
 }
 
@@ -169,18 +168,21 @@ pub(crate) struct Connections {
     /// The number of rejected batches tracked over all connections.
     gaps: usize,
     next_number: u64,
+    limits: WorkLimits,
     mutants: Mutants,
 }
 
 impl Connections {
-    pub(crate) fn new(mutants: Mutants) -> Self {
-        Self { mutants, ..Self::default() }
+    pub(crate) fn new(mutants: Mutants, limits: WorkLimits) -> Self {
+        Self { mutants, limits, ..Self::default() }
     }
 
     pub(crate) fn opened(&mut self, conn: ConnId, peer: &str) {
         let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host).to_owned();
         let session = Arc::new(Session { host, identity: Identity::default() });
-        let before = self.open.insert(conn, Connection { session, number: self.next_number, ..Connection::default() });
+        let limits = self.limits.clone();
+        let before =
+            self.open.insert(conn, Connection { session, limits, number: self.next_number, ..Connection::default() });
         self.next_number += 1;
         assert!(before.is_none(), "connection {conn:?} was opened twice");
     }
@@ -331,7 +333,9 @@ impl Connections {
         let connection = self.open.get_mut(&conn).filter(|it| !it.closing && !it.is_ending)?;
         connection.bytes += bytes;
         connection.in_flight.push_back(InFlight { id, bytes, reply: None, is_held: false });
-        let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || connection.bytes >= connection.window();
+        let has_many_bytes = connection.bytes >= connection.window()
+            && self.limits.is_reached(WorkLimit::ConnectionBytes, connection.bytes as usize);
+        let full = has_many_bytes || self.limits.is_reached(WorkLimit::ConnectionRequests, connection.in_flight.len());
         connection.change_mute(conn, out, |it| it.muted |= full);
         Some(Arc::clone(&connection.session))
     }
@@ -431,7 +435,8 @@ impl Connections {
             assert_eq!(connection.bytes, bytes, "a connection's byte count must match its requests in flight");
             let due = connection.in_flight.front().is_some_and(InFlight::is_due);
             assert!(!due, "a completed request at the head of the queue must have been sent");
-            let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || bytes >= CONNECTION_BYTES_MAX;
+            let full = connection.in_flight.len() >= self.limits.get(WorkLimit::ConnectionRequests)
+                || bytes >= CONNECTION_BYTES_MAX;
             assert!(connection.muted || !full, "a connection at its in-flight limit must be muted");
             let muted = connection.muted && connection.is_below_low_watermark();
             assert!(!muted || connection.closing, "a connection below its low watermark must not stay muted");
@@ -442,6 +447,9 @@ impl Connections {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::CONNECTION_REQUESTS_MAX;
+
+    const WINDOW_BYTES_MIN: u64 = WorkLimit::ConnectionBytes.server() as u64;
 
     const CONN: ConnId = ConnId(1);
 

@@ -13,6 +13,7 @@ use crate::kafka::messages::{
 };
 use crate::requests::view::Damage;
 use crate::time::Instant;
+use crate::work_limits::WorkLimit;
 
 /// Some clients send a zero timeout, because Kafka completes at once with a single replica. tidelog always has to
 /// commit an entry first.
@@ -20,9 +21,6 @@ const TIMEOUT_MS_MIN: i32 = 1_000;
 
 /// The special offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
-
-/// The most entries of one request that are in flight. They tend to be applied in the same step.
-const PROPOSALS_MAX: usize = 500;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
@@ -104,7 +102,7 @@ impl Deletions {
     /// Proposes queued parts while few are in flight, and responds once all are done.
     fn proceed(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(deletion) = self.requests.get_mut(key) else { return };
-        while deletion.proposed < PROPOSALS_MAX
+        while !cx.config.settings.limits.is_reached(WorkLimit::DeletionProposals, deletion.proposed)
             && let Some(Part { topic, partition, state }) = deletion.parts.get_mut(deletion.started)
             && let State::Queued(offset) = *state
         {

@@ -25,11 +25,10 @@ use crate::kafka::messages::*;
 use crate::peer_protocol::CallId;
 use crate::peer_protocol::moves::MovesStatus;
 use crate::time::Instant;
+use crate::work_limits::WorkLimit;
 
 /// A leadership transfer takes a moment, so a longer wait would only run into the client's request timeout.
 const PREFERRED_TIMEOUT_MS_MAX: i32 = 20_000;
-/// The most partitions about which one request asks the brokers at a time.
-const INQUIRY_PARTITIONS_MAX: usize = 2_000;
 
 /// The meaning of `election_type`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -205,7 +204,8 @@ impl Election {
             }
         }
         self.commands.submit(cx, &changes);
-        let queued: Vec<RaftGroupId> = self.at(Step::Queued).take(INQUIRY_PARTITIONS_MAX).collect();
+        let queued: Vec<RaftGroupId> =
+            cx.config.settings.limits.take(WorkLimit::InquiredPartitions, self.at(Step::Queued)).collect();
         if !queued.is_empty() && self.at(Step::Inquiry).next().is_none() {
             self.call = cx.ids.next_call_id();
             let next_replica = |group: &RaftGroupId| Some((*group, image.partition_of(*group)?.2.next_replica));

@@ -6,11 +6,12 @@ use super::pending::{Key, Wait};
 use super::{Action, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::Command;
 use crate::controller::image::{Applied, Image, PartitionInfo, Rejection, TopicInfo};
-use crate::controller::moves::{MoveChange, MovesCommand, PARTITIONS_PER_COMMAND_MAX};
+use crate::controller::moves::{MoveChange, MovesCommand};
 use crate::id::{NodeId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::time::Instant;
+use crate::work_limits::WorkLimit;
 
 /// Some clients send a zero timeout, but every change has to commit an entry first.
 pub(super) const TIMEOUT_MS_MIN: i32 = 1_000;
@@ -35,7 +36,7 @@ impl MoveCommands {
     }
 
     pub(super) fn submit(&mut self, cx: &mut Cx<'_>, changes: &[(RaftGroupId, MoveChange)]) {
-        for changes in changes.chunks(PARTITIONS_PER_COMMAND_MAX) {
+        for changes in changes.chunks(cx.config.settings.limits.cap(WorkLimit::MovesPerCommand, changes.len().max(1))) {
             let waiter = Waiter::new(self.kind, self.key, self.submitted);
             self.pending.insert(self.submitted, changes.iter().map(|(group, _)| *group).collect());
             self.submitted += 1;

@@ -353,7 +353,7 @@ impl Produces {
         let mut target = rejected.map_or_else(|| Target::of(cx, name, &batch, produce.acks), Err);
         let plan = target.as_ref().map_or_else(|error| Plan::Reject(*error), |target| target.plan(&batch));
         if matches!(plan, Plan::Recompress { .. }) || self.recompressions.has_queue(name) {
-            self.recompressions.push(name, Queued { waiter, batch, plan }, cx.actions);
+            self.recompressions.push(name, Queued { waiter, batch, plan }, cx);
             return Slot::Queued;
         }
         produce.verify(cx, &mut self.verifications, waiter, name, batch, &mut target)
@@ -364,6 +364,11 @@ impl Produces {
         let produce = self.requests.get(waiter.key).expect("a request outlives its jobs");
         let name = produce.parts[waiter.index()].name(&produce.topics);
         let ready = self.recompressions.computed(name, waiter, result, cx.actions);
+        self.continue_batches(cx, ready);
+    }
+
+    /// Continues with the batches that have left a queue.
+    fn continue_batches(&mut self, cx: &mut Cx<'_>, ready: Vec<Queued>) {
         for Queued { waiter, batch, plan } in ready {
             let produce = self.requests.get(waiter.key).expect("a request outlives its queued batches");
             let part = &produce.parts[waiter.index()];
@@ -489,29 +494,44 @@ impl Handler for Produces {
 
     /// Fails the unfinished batches and responds. A proposed batch may still be applied afterwards.
     ///
-    /// As in Kafka, recompression does not time out. Clients that use `acks=0` may send a timeout of zero.
+    /// As in Kafka, recompression does not time out. The wait for a free job or for memory does, because other
+    /// requests can hold those for any time. Clients that use `acks=0` may send a timeout of zero.
     fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(produce) = self.requests.get_mut(key) else { return };
-        if produce.parts.iter().any(|part| matches!(part.slot, Slot::Queued)) {
+        let may_withdraw = produce.acks != 0 && self.recompressions.waits_for_others(key);
+        if !may_withdraw && produce.parts.iter().any(|part| matches!(part.slot, Slot::Queued)) {
             return self.requests.set_deadline(key, cx.now.mono + cx.config.settings.tick);
         }
         let conn = produce.sender.conn();
+        let mut shortened = Vec::new();
         for (at, part) in produce.parts.iter_mut().enumerate() {
             let name = part.name(&produce.topics);
-            let slot = &mut part.slot;
-            self.recompressions.release(Waiter::new(Kind::Produce, key, at), cx.actions);
-            match slot {
-                Slot::Proposed { sequence, .. } | Slot::Verifying(sequence) => {
-                    if let Some((sequence, conn)) = sequence.zip(conn) {
-                        cx.connections.rejected(conn, name, sequence, ErrorCode::RequestTimedOut);
-                    }
-                    *slot = Slot::Done(Err(ErrorCode::RequestTimedOut));
+            let sequence = match part.slot {
+                Slot::Proposed { sequence, .. } | Slot::Verifying(sequence) => sequence,
+                Slot::Queued => {
+                    shortened.push((name.0.to_owned(), name.1));
+                    Sequence::of(key, &self.recompressions.withdraw(name, Waiter::new(Kind::Produce, key, at)))
                 }
-                Slot::AwaitingReplicas { .. } => *slot = Slot::Done(Err(ErrorCode::NotEnoughReplicasAfterAppend)),
-                Slot::Queued | Slot::Done(_) | Slot::Rejected(_) => {}
+                Slot::AwaitingReplicas { .. } => {
+                    part.slot = Slot::Done(Err(ErrorCode::NotEnoughReplicasAfterAppend));
+                    continue;
+                }
+                Slot::Done(_) | Slot::Rejected(_) => continue,
+            };
+            if let Some((sequence, conn)) = sequence.zip(conn) {
+                cx.connections.rejected(conn, name, sequence, ErrorCode::RequestTimedOut);
             }
+            part.slot = Slot::Done(Err(ErrorCode::RequestTimedOut));
+        }
+        // Free memory starts jobs, so all queued batches must have been withdrawn before.
+        for at in 0..produce.parts.len() {
+            self.recompressions.release(Waiter::new(Kind::Produce, key, at), cx.actions);
         }
         self.finish(cx, key);
+        for (topic, partition) in shortened {
+            let ready = self.recompressions.take_ready((&topic, partition));
+            self.continue_batches(cx, ready);
+        }
     }
 
     fn metadata_changed(&mut self, cx: &mut Cx<'_>) {

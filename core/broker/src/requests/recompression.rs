@@ -14,11 +14,9 @@ use super::{Action, Wait, Waiter};
 use crate::compute::Job;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{Batch, Compressor};
-
-/// The maximum number of jobs at the host. It also bounds how long compaction and timestamp lookups wait for a thread.
-const JOBS_MAX: usize = 16;
-/// The size of the recompressed batches that are not yet applied, above which no further job starts.
-const RESULT_BYTES_MAX: usize = 64 * 1024 * 1024;
+use crate::requests::Cx;
+use crate::requests::pending::Key;
+use crate::work_limits::{WorkLimit, WorkLimits};
 
 /// What happens to a batch before it leaves its queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,11 +48,13 @@ impl Queued {
 pub(super) struct Recompressions {
     /// The non-empty queues by topic and partition. Each is ordered by waiter, which is the arrival order.
     queues: BTreeMap<String, BTreeMap<i32, VecDeque<Queued>>>,
+    /// Also ordered by waiter.
     unstarted: VecDeque<(Waiter, Job)>,
     running: BTreeSet<Waiter>,
-    /// The size of each result that counts against [`RESULT_BYTES_MAX`], and their sum.
+    /// The size of each result that counts against [`WorkLimit::RecompressedBytes`], and their sum.
     results: BTreeMap<Waiter, usize>,
     result_bytes: usize,
+    limits: WorkLimits,
 }
 
 impl Recompressions {
@@ -64,11 +64,12 @@ impl Recompressions {
     }
 
     /// Adds a batch to the end of its partition's queue.
-    pub(super) fn push(&mut self, (topic, partition): PartitionName<'_>, queued: Queued, actions: &mut Vec<Action>) {
+    pub(super) fn push(&mut self, (topic, partition): PartitionName<'_>, queued: Queued, cx: &mut Cx<'_>) {
         if let Plan::Recompress { compressor, bytes_max } = queued.plan {
             let job = Job::Recompress { batch: queued.batch.clone(), compressor, bytes_max };
             self.unstarted.push_back((queued.waiter, job));
-            self.start_jobs(actions);
+            self.limits.clone_from(&cx.config.settings.limits);
+            self.start_jobs(cx.actions);
         }
         self.queues.entry(topic.to_owned()).or_default().entry(partition).or_default().push_back(queued);
     }
@@ -92,6 +93,15 @@ impl Recompressions {
             }
             Err(error) => queue[at].plan = Plan::Reject(error),
         }
+        self.running.remove(&waiter);
+        self.start_jobs(actions);
+        self.take_ready((topic, partition))
+    }
+
+    /// Removes the batches at the head of a partition's queue that need no job.
+    pub(super) fn take_ready(&mut self, (topic, partition): PartitionName<'_>) -> Vec<Queued> {
+        let Some(queues) = self.queues.get_mut(topic) else { return Vec::new() };
+        let Some(queue) = queues.get_mut(&partition) else { return Vec::new() };
         let ready = queue.iter().take_while(|queued| queued.is_ready()).count();
         let ready = queue.drain(..ready).collect();
         if queue.is_empty() {
@@ -100,9 +110,23 @@ impl Recompressions {
                 self.queues.remove(topic);
             }
         }
-        self.running.remove(&waiter);
-        self.start_jobs(actions);
         ready
+    }
+
+    /// Returns whether the queued batches of a request wait for the jobs or the memory of other requests.
+    pub(super) fn waits_for_others(&self, key: Key) -> bool {
+        !self.may_start() && self.running.iter().all(|waiter| waiter.key != key)
+    }
+
+    /// Removes a batch whose job is not running. The caller must then call [`Self::take_ready`].
+    pub(super) fn withdraw(&mut self, (topic, partition): PartitionName<'_>, waiter: Waiter) -> Batch {
+        if let Ok(at) = self.unstarted.binary_search_by_key(&waiter, |(waiter, _)| *waiter) {
+            self.unstarted.remove(at);
+        }
+        let queue = self.queues.get_mut(topic).and_then(|queues| queues.get_mut(&partition));
+        let queue = queue.expect("a queued batch has a queue");
+        let at = queue.binary_search_by_key(&waiter, |queued| queued.waiter).expect("the batch is queued");
+        queue.remove(at).expect("the batch was just found").batch
     }
 
     /// Returns the memory of a batch to the budget once it is applied, rejected or timed out. Does nothing for a batch
@@ -115,7 +139,8 @@ impl Recompressions {
     }
 
     fn may_start(&self) -> bool {
-        self.running.len() < JOBS_MAX && self.result_bytes < RESULT_BYTES_MAX
+        !self.limits.is_reached(WorkLimit::RecompressionJobs, self.running.len())
+            && !self.limits.is_reached(WorkLimit::RecompressedBytes, self.result_bytes)
     }
 
     fn start_jobs(&mut self, actions: &mut Vec<Action>) {

@@ -96,6 +96,10 @@ impl SequenceGaps {
         }
         let key = (topic.to_owned(), partition, sequence.producer);
         let rejection = self.0.get_mut(&key)?;
+        // An earlier batch was still being recompressed when its successor timed out. It is no resend.
+        if sequence.request < rejection.last.request {
+            return None;
+        }
         let within_window = rejection.behind < BATCHES_BEHIND_MAX;
         if sequence.follows(rejection.last) && (within_window || rejection.since < BATCHES_BEHIND_MAX) {
             (rejection.last, rejection.behind, rejection.since) = (sequence, rejection.behind + 1, rejection.since + 1);

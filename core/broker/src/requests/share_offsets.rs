@@ -26,11 +26,10 @@ use crate::kafka::messages::{
 };
 use crate::peer_protocol::{CallId, ShareBody, ShareMessage, ShareOffsets};
 use crate::time::{Duration, Instant};
+use crate::work_limits::WorkLimit;
 
 /// A request reads no further group after this many partitions.
 const LOOKUPS_MAX: usize = 100_000;
-/// The most lookups that one request sends in a step. The others follow on the next ticks.
-const LOOKUPS_PER_STEP: usize = 2_000;
 
 /// A request to the leader of one partition.
 #[derive(Debug)]
@@ -112,9 +111,9 @@ impl Query {
     }
 
     fn send(&mut self, cx: &mut Cx<'_>) {
-        let limit = cx.actions.len() + cx.config.settings.scaled(LOOKUPS_PER_STEP);
+        let earlier = cx.actions.len();
         for (call, Lookup { coordinator, partition, position, resend }) in &mut self.lookups {
-            if cx.actions.len() >= limit {
+            if cx.config.settings.limits.is_reached(WorkLimit::ShareLookups, cx.actions.len() - earlier) {
                 return;
             }
             resend.poll(cx, *partition, || ShareMessage {

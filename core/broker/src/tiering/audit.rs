@@ -17,9 +17,8 @@ use crate::log::{RemoteSegment, TierChange, TierOperation};
 use crate::object_store::names::{self, Object};
 use crate::object_store::{AuditState, StoreHealth, Verdict};
 use crate::time::Instant;
+use crate::work_limits::WorkLimit;
 
-/// The most segments of a partition that one task checks, and that one review gives up.
-const SEGMENTS_AT_ONCE: usize = 64;
 /// The review intervals after which missing segments are looked for again, and how many of them add another.
 const REPEAT_AFTER: u64 = 10;
 const MISSING_PER_REVIEW: u64 = 16;
@@ -119,7 +118,9 @@ impl Audit {
         let mut changes = Vec::new();
         for segment in log.remote.above(log.log_start()).filter(|segment| !segment.is_lost()) {
             let presence = self.checked.get(&(group, segment.summary())).copied();
-            if presence.is_none_or(|it| it == Presence::Stale) && due.len() < SEGMENTS_AT_ONCE {
+            if presence.is_none_or(|it| it == Presence::Stale)
+                && !cx.config.settings.limits.is_reached(WorkLimit::AuditedSegments, due.len())
+            {
                 due.push(*segment);
             }
             if presence == Some(Presence::Whole) {
@@ -153,7 +154,8 @@ impl Audit {
             tasks.start(id, Work::Verification(audit), prefix, generation, Term(0));
         }
         if replica.raft.serving() {
-            for (change, offsets) in changes.into_iter().take(SEGMENTS_AT_ONCE) {
+            for (change, offsets) in changes.into_iter().take(cx.config.settings.limits.get(WorkLimit::AuditedSegments))
+            {
                 if !offsets.is_empty() {
                     let lost = describe(&name, &offsets);
                     cx.out.event(Event::Note(format!("giving up {lost}, which the object store lacks")));

@@ -20,8 +20,8 @@ use crate::remote_segments::summary::Summary;
 use crate::replica::Bucket;
 use crate::requests::Miss;
 use crate::time::{Duration, Instant, Timestamp};
+use crate::work_limits::WorkLimit;
 
-const DOWNLOADS_MAX: usize = 16;
 const ATTEMPTS_MAX: u8 = 3;
 /// After so many failed downloads in a row, they are paced until one succeeds, because the store may be overloaded.
 const PACED_AFTER: u32 = 6;
@@ -297,7 +297,7 @@ impl Cache {
     pub(super) fn download(&mut self, client: &mut Client, cx: &mut Cx<'_>) {
         self.admit();
         self.make_space(0);
-        while self.downloads < DOWNLOADS_MAX
+        while !cx.config.settings.limits.is_reached(WorkLimit::RemoteDownloads, self.downloads)
             && self.throttle.is_open()
             && (self.failures < PACED_AFTER || cx.now >= self.next_paced)
             && let Some(key) = self.queue.pop_front()

@@ -17,6 +17,7 @@ use super::step::{Done, Failure, Step};
 use super::sweep::{Scope, Sweep};
 use super::upload::Upload;
 use super::verify::Verification;
+use crate::commit_point::CommitPoint;
 use crate::compute::Job;
 use crate::controller::tiering::TieringCommand;
 use crate::coverage;
@@ -284,6 +285,9 @@ impl Tasks {
             (Step::Continue, _) => {}
             (Step::Digest { bytes, block_bytes }, _) => cx.jobs.push((number, Job::Digest { bytes, block_bytes })),
             (Step::Store(command), work) => {
+                if matches!((&command, work), (StoreCommand::List { .. }, Work::Verification(_))) {
+                    cx.out.event(Event::Committing(CommitPoint::Verification));
+                }
                 client.begin(Owner::Task(number), command, cx);
                 if let Work::Upload(upload) = work
                     && cx.config.mutants.planted(Mutant::UploadedBeforeSummary)
@@ -297,6 +301,7 @@ impl Tasks {
                 client.reread(Owner::Task(number), name, len, cx);
             }
             (Step::Propose(change), _) => {
+                cx.out.event(Event::Committing(CommitPoint::TierChange));
                 propose(group, TierOperation { generation: task.generation, change }, cx);
                 task.work = Work::Proposed;
                 task.paused_until = cx.now + cx.config.settings.request_timeout;

@@ -9,7 +9,7 @@ use tidelog_broker::peer_protocol::{Envelope, MessageKind};
 use tidelog_protocol::id::{FileKind, NodeId, OpId, RaftGroupId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
-use tidelog_protocol::time::Duration;
+use tidelog_protocol::time::{Duration, Now};
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::others;
@@ -188,6 +188,18 @@ fn a_leap_of_the_wall_clock_is_told_and_no_record_bears_its_time() {
     assert_eq!(cluster.produce(ONE, conn, "t", batch(None, &["x"], 1)).log_append_time_ms, before + 1_000);
 }
 
+#[test]
+fn inputs_do_not_advance_the_time_past_an_overdue_wake_up() {
+    let mut cluster = TestCluster::strict(1, |_| {});
+    cluster.pass(SECOND);
+    let lag = |millis: u64, input: &Input| {
+        let now = Now { mono: cluster.now.mono + Duration::from_millis(millis), ..cluster.now };
+        now.mono.since(tidelog_broker::broker::step_time(&cluster.nodes[&ONE].broker, now, input).mono)
+    };
+    assert!(lag(300, &Input::Stop) >= Duration::from_millis(300));
+    assert_eq!([lag(300, &Input::Wake), lag(900, &Input::Stop)], [Duration(0); 2]);
+}
+
 /// Keeps the next command of this kind waiting, while `cause` brings it about, and ends it with an error.
 fn fail(
     cluster: &mut TestCluster,
@@ -250,8 +262,8 @@ fn a_write_that_fails_ends_the_broker_whatever_it_was_for() {
             }
             if let Some(test_node) = away {
                 cluster.start_again(node, test_node);
-                cluster.pass(SECOND);
             }
+            cluster.pass(SECOND);
         });
         let halted = &cluster.nodes[&node].halted;
         assert!(matches!(halted, Some(Halt::DiskFailed(_))), "{halted:?}");

@@ -245,7 +245,10 @@ impl Fixture {
         for node in self.cluster.running() {
             self.cluster.assert_files_accounted_for_now(NodeId(node));
         }
-        let digests: Vec<_> = brokers.iter().map(|node| self.replica(*node).map(|replica| replica.digest)).collect();
-        assert!(digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
+        // A follower learns of the latest commit with the next heartbeat.
+        self.until("the replicas have the same state", |it| {
+            let digests: Vec<_> = brokers.iter().map(|node| it.replica(*node).map(|replica| replica.digest)).collect();
+            digests.iter().all(|digest| *digest == digests[0])
+        });
     }
 }

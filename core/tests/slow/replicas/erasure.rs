@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::Effect;
-use tidelog_protocol::id::{FileId, FileKind, NodeId};
+use tidelog_protocol::id::{FileId, FileKind, NodeId, ProducerId};
 use tidelog_protocol::kafka::batch::{Builder, Check, views};
 use tidelog_protocol::time::{Duration, Timestamp};
 
@@ -19,7 +19,6 @@ const LARGE: usize = 6_000;
 /// Starts brokers with the topics `t`, which has these configs, and `u`.
 fn start(nodes: u32, configs: &[(&str, &str)]) -> TestCluster {
     let mut cluster = TestCluster::strict(nodes, |cluster| {
-        cluster.settings.erases_removed_records = true;
         cluster.settings.bulk_batch_bytes_min = Some(4_096);
         cluster.settings.topics.insert("file.delete.delay.ms".into(), (DELAY.0 / 1_000).to_string());
         (cluster.settings.tail_bytes, cluster.settings.segment_bytes_max) = (0, 50_000);
@@ -94,6 +93,24 @@ fn deleted_records_are_erased_from_recycled_files_and_between_live_batches_of_bu
 }
 
 #[test]
+fn refused_retry_of_deleted_records_is_erased() {
+    let mut cluster = start(1, &[]);
+    write_both(&mut cluster, 1, [SMALL, SMALL]);
+    let conn = cluster.connect_to(ONE);
+    let send = |cluster: &mut TestCluster, sequence| {
+        let mut builder = Builder::new().producer(ProducerId(7), 0, sequence);
+        builder.push(cluster.now.wall, None, Some(SECRET.as_bytes()), &[]);
+        cluster.produce(ONE, conn, "t", builder.build()).error_code
+    };
+    (0..7).for_each(|sequence| assert_eq!(send(&mut cluster, sequence), 0));
+    delete_records(&mut cluster, 8);
+    cluster.pass(DELAY);
+    // The partition remembers only the latest five batches of a producer.
+    assert_ne!(send(&mut cluster, 0), 0);
+    assert_erased(&mut cluster);
+}
+
+#[test]
 fn expired_records_are_erased() {
     let mut cluster = start(1, &[("retention.ms", "1000")]);
     write_both(&mut cluster, 5, [SMALL, SMALL]);
@@ -145,7 +162,7 @@ fn records_are_erased_while_other_topics_are_written() {
 
 #[test]
 fn delay_of_a_topic_applies_to_its_deletion() {
-    let mut cluster = TestCluster::strict(1, |cluster| cluster.settings.erases_removed_records = true);
+    let mut cluster = TestCluster::strict(1, |_| {});
     create(&mut cluster, "t", &[1], &[("file.delete.delay.ms", "0")]);
     create(&mut cluster, "u", &[1], &[]);
     write_both(&mut cluster, 5, [SMALL, SMALL]);
@@ -189,9 +206,11 @@ fn cost(_: &TestCluster, _: NodeId, seen: &Seen<'_>) -> Option<String> {
 /// Returns the bytes and the syncs of a broker whose topics keep records for a second.
 fn cost_of_retention(erases: bool, len: usize, pause_ms: u64) -> [usize; 2] {
     let mut cluster = TestCluster::strict(1, |cluster| {
-        cluster.settings.erases_removed_records = erases;
         cluster.settings.bulk_batch_bytes_min = Some(4_096);
-        cluster.settings.topics.insert("file.delete.delay.ms".into(), "8000".into());
+        // No erasure is due within the test if the delay is an hour.
+        let delay_ms = if erases { "8000" } else { "3600000" };
+        cluster.settings.file_delete_delay = Duration::from_secs(3_600);
+        cluster.settings.topics.insert("file.delete.delay.ms".into(), delay_ms.into());
         cluster.settings.segment_bytes_max = 50 * len as u64;
         cluster.settings.retention_look_every = Duration::from_millis(100);
     });

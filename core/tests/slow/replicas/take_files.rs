@@ -9,8 +9,9 @@ use tidelog_broker::halt::Halt;
 use tidelog_broker::log::Manifest;
 use tidelog_broker::peer_protocol::{Offer, SnapshotBody};
 use tidelog_broker::raft::Conf;
+use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::{FileId, FileKind, Index, Offset, Term};
-use tidelog_protocol::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS};
+use tidelog_protocol::limits::{COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS};
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;
@@ -97,7 +98,7 @@ fn a_follower_asks_again_until_its_leader_was_silent_for_as_long_as_a_lease_last
 #[test]
 fn few_groups_copy_at_once_but_a_silent_leader_holds_up_nobody() {
     let mut cluster = brokers(3, |_| {});
-    let topics: Vec<String> = (0..=COPIES_IN_MAX).map(|nth| format!("t{nth}")).collect();
+    let topics: Vec<String> = (0..=WorkLimit::SnapshotDownloads.server()).map(|nth| format!("t{nth}")).collect();
     topics.iter().for_each(|topic| create(&mut cluster, topic, &[1, 2, 3], &[]));
     cluster.spoils = loses_copies;
     let is_taken = |cluster: &mut TestCluster, topic: &str| {

@@ -236,7 +236,7 @@ impl Host for CommandHost {
                 reason.clone_into(&mut self.last_reason);
                 info!("trying again, because {}", tidelog_text::escape(reason));
             }
-            Progress::Bytes(..) | Progress::Retrying(_) => {}
+            Progress::Bytes(..) | Progress::Retrying(_) | Progress::Committing(_) => {}
         }
     }
 }

@@ -140,7 +140,9 @@ impl EventLog {
             | Event::Applied { group, .. }
             | Event::Judged { group, .. } => trace!(?event, "{}", group_name(group, machine)),
             Event::Placement(_) => debug!(?event),
-            Event::MembershipChanged(_) | Event::Commanded { .. } | Event::Sometimes(_) => trace!(?event),
+            Event::MembershipChanged(_) | Event::Commanded { .. } | Event::Sometimes(_) | Event::Committing(_) => {
+                trace!(?event)
+            }
         }
     }
 

@@ -136,7 +136,6 @@ pub(crate) struct Driver {
     /// The time at which `clock` was zero, or slightly later.
     origin: std::time::Instant,
     alarm: Option<Instant>,
-    last_step: Option<time::Now>,
     /// Signals the listener, once, that the broker can serve clients.
     open_port: Option<oneshot::Sender<()>>,
     ready_waiters: Vec<oneshot::Sender<()>>,
@@ -155,18 +154,6 @@ pub(crate) struct Driver {
     out: Effects,
 }
 
-/// How far the time of a step may be behind the clock while the alarm is overdue.
-const CLOCK_LAG_MAX: time::Duration = time::Duration::from_millis(500);
-
-/// Returns the time to pass to a step. While the alarm is overdue, that is the time of the previous step.
-///
-/// The broker ticks in any step at which a tick is due. With thousands of busy partitions a tick can take longer than
-/// the tick interval, and each queued message would then cost a whole tick. This leaves the tick to the alarm.
-fn step_time(now: time::Now, last: Option<time::Now>, alarm: Option<Instant>) -> time::Now {
-    let is_overdue = alarm.is_some_and(|alarm| alarm <= now.mono);
-    last.filter(|last| is_overdue && now.mono.since(last.mono) < CLOCK_LAG_MAX).unwrap_or(now)
-}
-
 impl Driver {
     /// Creates a driver. It signals `open_port` as soon as the broker can serve clients.
     pub(crate) fn new(
@@ -183,7 +170,6 @@ impl Driver {
             clock: Clock::start(),
             origin: std::time::Instant::now(),
             alarm: None,
-            last_step: None,
             open_port: Some(open_port),
             ready_waiters: Vec::new(),
             next_ready_check: Instant::default(),
@@ -314,8 +300,7 @@ impl Driver {
     /// effects. Returns `Some` if the broker has halted.
     fn step(&mut self, first: Message, rest: &mut VecDeque<Message>) -> Option<Halt> {
         let started = thread_cpu_time();
-        let now = step_time(self.clock.now(), self.last_step, self.alarm);
-        self.last_step = Some(now);
+        let now = self.clock.now();
         let is_batch = first.is_batchable();
         let mut first = Some(first);
         let mut inputs = std::iter::from_fn(|| {
@@ -460,16 +445,4 @@ fn respond<T>(reply: oneshot::Sender<T>, response: impl FnOnce() -> T) -> Option
         let _ = reply.send(response());
     }
     None
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_do_not_advance_the_time_past_an_overdue_alarm() {
-        let at = |ms: u64| time::Now { mono: Instant(ms * 1_000), wall: time::Timestamp(ms.cast_signed()) };
-        let time = |now, alarm: Option<u64>| step_time(at(now), Some(at(0)), alarm.map(|ms| at(ms).mono)).wall.0;
-        assert_eq!([time(5, Some(10)), time(30, Some(10)), time(30, None), time(900, Some(10))], [5, 0, 30, 900]);
-    }
 }

@@ -157,7 +157,7 @@ pub const SETTINGS: &[Setting] = &[
         parser: Parser::BrokerInteger {
             min: 0,
             max: INT_MAX,
-            set: |options, n| options.fetch_session_slots = Some(n as u32),
+            set: |options, n| options.fetch_session_slots = n as u32,
         },
     },
     Setting {

@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tidelog_broker::peer_links::{Lane, Outbox};
 use tidelog_broker::peer_protocol::Envelope;
+use tidelog_broker::work_limits::WorkLimits;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::mutants::Mutants;
 use tidelog_service::{info, warn};
 use tokio::sync::Notify;
 
-use crate::limits::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_BYTES_OWN, PEER_QUEUE_ENVELOPES_MAX, PEER_QUEUES_BYTES_MAX};
+use crate::limits::{PEER_QUEUE_BYTES_OWN, PEER_QUEUE_ENVELOPES_MAX, PEER_QUEUES_BYTES_MAX};
 
 /// The messages that wait for the link to one broker.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(to: NodeId, total_bytes: Arc<AtomicUsize>) -> Self {
-        let outbox = Mutex::new(Outbox::new(PEER_QUEUE_ENVELOPES_MAX, Mutants::NONE));
+        let outbox = Mutex::new(Outbox::new(PEER_QUEUE_ENVELOPES_MAX, WorkLimits::default(), Mutants::NONE));
         Self { to, outbox, changed: Default::default(), is_full: false.into(), is_closed: false.into(), total_bytes }
     }
 
@@ -47,7 +48,7 @@ impl Queue {
             let bytes = outbox.bytes();
             let dropped = outbox.dropped();
             let had_data_lane = outbox.has_data_lane();
-            outbox.push(envelope, if is_total_low { PEER_QUEUE_BYTES_MAX } else { PEER_QUEUE_BYTES_OWN });
+            outbox.push(envelope, if is_total_low { usize::MAX } else { PEER_QUEUE_BYTES_OWN });
             if outbox.dropped() > dropped && !self.is_full.swap(true, Ordering::Relaxed) {
                 warn!(to = %self.to, bytes, "send queue to broker is full; dropping new messages");
             } else if bytes == 0 && self.is_full.swap(false, Ordering::Relaxed) {

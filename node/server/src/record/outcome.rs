@@ -31,9 +31,12 @@ impl Outcome {
         let mut effects = Digest::default();
         out.effects.iter().for_each(|each| effect(&mut effects, each));
         let mut events = Digest::default();
-        // Recordings of versions that marked fewer defensive branches must still match.
-        let is_compared =
-            |event: &&Event| !matches!(event, Event::Sometimes(name) if coverage::DEFENSIVE.contains(name));
+        // Recordings of versions that marked fewer defensive branches or commit points must still match.
+        let is_compared = |event: &&Event| match event {
+            Event::Sometimes(name) => !coverage::DEFENSIVE.contains(name),
+            Event::Committing(_) => false,
+            _ => true,
+        };
         out.events.iter().filter(is_compared).for_each(|event| events.bytes(format!("{event:?}").as_bytes()));
         Self {
             effects: out.effects.len() as u64,

@@ -278,9 +278,6 @@ fn broker_config(
     settings.segment_bytes_max = settings.segment_bytes_max.min(segment_bytes_max(directory));
     settings.bulk_batch_bytes_min = bulk_batch_bytes_min(settings.bulk_batch_bytes_min, directory);
     settings.bulk_busy_batch_bytes_min.get_or_insert(Settings::BULK_BUSY_BATCH_BYTES_MIN);
-    settings.defers_commit_notices = true;
-    settings.erases_removed_records = true;
-    settings.fetch_session_slots.get_or_insert(Settings::FETCH_SESSION_SLOTS);
     describe_node(options, &mut settings, listeners, peer_address);
     options.config(directory.directory(), &listeners[0].advertised, settings)
 }

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use tidelog_broker::backup::{Done, Failure, Host, Next, Op, Output, Progress};
+use tidelog_broker::commit_point::CommitPoint;
 use tidelog_broker::object_store::{StoreCommand, StoreError, StoreOutput};
 use tidelog_protocol::time::{Instant, Now};
 
@@ -27,6 +28,8 @@ pub(crate) struct Queues {
     pub(crate) deadline: Option<Instant>,
     /// Why the command has last made a new cut.
     pub(crate) reason: String,
+    /// The commit point that the command has just passed.
+    pub(crate) point: Option<CommitPoint>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -56,8 +59,11 @@ impl Host for CommandHost {
     }
 
     fn report(&mut self, progress: Progress<'_>) {
-        if let Progress::Retrying(reason) = progress {
-            reason.clone_into(&mut self.0.borrow_mut().reason);
+        let queues = &mut *self.0.borrow_mut();
+        match progress {
+            Progress::Retrying(reason) => reason.clone_into(&mut queues.reason),
+            Progress::Committing(point) => queues.point = Some(point),
+            Progress::Bytes(..) => {}
         }
     }
 }

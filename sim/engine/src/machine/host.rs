@@ -72,6 +72,8 @@ pub(crate) struct Host {
     pub(crate) overloaded_until: u64,
     /// Some background job is slow until this time.
     pub(crate) computes_until: u64,
+    /// The recompression of some batch is slow or held until this time.
+    pub(crate) recompresses_until: u64,
     /// Some disk operation or job is held until this time at most, or was until then.
     pub(crate) held_until: u64,
     /// When the disk last refused an operation for lack of space.
@@ -232,11 +234,12 @@ pub(crate) fn settings(scenario: &Scenario) -> Settings {
     settings.group_protocols = scenario.group_protocol_settings();
     settings.bulk_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.batch_bytes_min);
     settings.bulk_busy_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.busy_batch_bytes_min);
-    settings.fetch_session_slots = scenario.variations.fetch_session_slots.map(|slots| slots.get().into());
-    settings.defers_commit_notices = scenario.variations.deferred_commit_notices;
+    settings.limits = scenario.work_limits();
+    if let Some(slots) = scenario.variations.fetch_session_slots {
+        settings.fetch_session_slots = slots.get().into();
+    }
     settings.store = scenario.variations.tiering.map(|spec| spec.settings());
     if let Some(delay) = scenario.variations.file_delete_delay() {
-        settings.erases_removed_records = true;
         settings.file_delete_delay = delay;
     }
     if let Some(units) = scenario.variations.slice_units {
@@ -316,6 +319,7 @@ impl Host {
             read_stalled_until: 0,
             overloaded_until: 0,
             computes_until: 0,
+            recompresses_until: 0,
             held_until: 0,
             refused_at: None,
             impairment: None,
@@ -449,10 +453,10 @@ impl Host {
     }
 
     /// Returns until when a fault of the machine may hold up a response. A slow disk matters only to one that is read
-    /// from it: every request that waits for a write has a timeout.
+    /// from it: every request that waits for a write has a timeout. A running recompression has none.
     pub(crate) fn delays_responses_until(&self, is_read: bool) -> u64 {
         let disk = if is_read { self.read_stalled_until.max(self.held_until).max(self.computes_until) } else { 0 };
-        self.paused_until.max(self.overloaded_until).max(disk)
+        self.paused_until.max(self.overloaded_until).max(self.recompresses_until).max(disk)
     }
 
     /// Returns the factor by which work takes longer than usual.

@@ -17,7 +17,8 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
     address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation brokers_given_up \
     controllers_lost store_delay store_error store_hold store_damaged_response \
     store_outage own_store lifecycle_deletion damaged_upload outdated_store foreign_count \
-    bad_lookup new_ip stalled_read delayed_verification bad_envelope bad_memory rotten_object disk_damage";
+    bad_lookup new_ip stalled_read delayed_verification bad_envelope bad_memory rotten_object disk_damage \
+    commit_point";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -44,6 +45,10 @@ impl Without {
             without.extend(expanded.split(' '));
         }
         Ok(Self(without))
+    }
+
+    pub(crate) fn all_faults() -> Self {
+        Self(FAULTS.split(' ').collect())
     }
 
     /// The names of all oracles and all kinds of faults.
@@ -203,6 +208,9 @@ impl Without {
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
         variations.stalled_reads &= !self.0.contains("stalled_read");
+        if self.0.contains("commit_point") {
+            variations.aim = None;
+        }
         if self.0.contains("disk_damage") {
             variations.damage = None;
         }

@@ -81,7 +81,7 @@ fn is_disturbed(host: &Host, broker: &Broker, since: u64, now: u64) -> bool {
 }
 
 pub(super) struct ErasureOracle {
-    /// In microseconds. `None` if the brokers erase nothing.
+    /// In microseconds. `None` for the default, which no such run outlasts.
     delay: Option<u64>,
     brokers: BTreeMap<NodeId, Observed>,
 }

@@ -39,6 +39,7 @@ mod hooks;
 mod min_insync;
 mod moves;
 mod offset_expiry;
+mod outages;
 mod ownership;
 mod producers;
 mod readiness;
@@ -86,6 +87,7 @@ dispatch::register! {
     timers: timers::TimersOracle,
     erasure: erasure::ErasureOracle,
     backups: backups::BackupsOracle,
+    outages: outages::OutagesOracle,
 }
 
 /// The rules for Connect workers.
@@ -108,6 +110,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
          nonmonotonic-send order real-time-order nonmonotonic-poll poll-skip latest-goes-back false-out-of-range \
          retention deletion-forgotten time-lookup",
     ),
+    ("warnings", "needless-warning"),
     ("forgeries", "forgery-believed"),
     ("drills", "misrecovered"),
     ("formats", "misread"),
@@ -119,7 +122,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
         "torn-transaction aborted-read intermediate-read transaction-duplicate zombie-write fenced-without-cause \
          unbalanced-accounts copied-twice not-copied hanging-transaction stuck-lso",
     ),
-    ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated"),
+    ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated mirror-rewound"),
     (
         "registry",
         "schema-id-reused schema-not-found registry-stale registries-differ broken-reference registry-failed \

@@ -165,6 +165,12 @@ pub(crate) const TIMERS: u64 = 9801;
 pub(crate) const RETENTION: u64 = 168;
 /// The consumer with fetch sessions: `[FETCH_SESSIONS]`.
 pub(crate) const FETCH_SESSIONS: u64 = 227;
+/// The share of low limits on work: `[LIMITS]`. The value of each: `[LIMITS, checksum of its name]`.
+pub(crate) const LIMITS: u64 = 3730;
+/// Whether a run has no faults: `[CALM]`.
+pub(crate) const CALM: u64 = 3731;
+/// The faults at commit points: `[AIM]`.
+pub(crate) const AIM: u64 = 3732;
 /// Whether bits flip in envelopes and in memory: `[BIT_FLIPS]`. The flips: `[BIT_FLIPS, 1]`.
 pub(crate) const BIT_FLIPS: u64 = 3720;
 /// Whether a run limits its links: `[TRANSPORT]`. Lookups, connection attempts and backoffs: `[TRANSPORT, 1]`.

@@ -43,6 +43,8 @@ pub struct Recording {
     pub(crate) logs: Vec<LogExcerpt>,
     /// The warnings of a lab run.
     pub(crate) warnings: Vec<String>,
+    /// The events of the step that made the failure likely, if it is known.
+    pub(crate) decision: Vec<Moment>,
     names: PartitionNames,
 }
 
@@ -88,7 +90,18 @@ impl Recording {
         }
         let fault_ends = fault_ends(&recorded.events[..count], outcome.sim_micros);
         recorded.events.extend(fault_ends);
-        Self { outcome, details, recorded, focus, key_events, clients, logs: Vec::new(), warnings: Vec::new(), names }
+        Self {
+            outcome,
+            details,
+            recorded,
+            focus,
+            key_events,
+            clients,
+            logs: Vec::new(),
+            warnings: Vec::new(),
+            decision: Vec::new(),
+            names,
+        }
     }
 
     /// Returns at most 12 events that explain the violation, oldest first. The list is empty if the run passed.
@@ -115,6 +128,11 @@ impl Recording {
             false => format!("That step triggers a fault: {}", event.description.text),
         };
         events.iter().take(3).map(|event| moment(event, text(event))).collect()
+    }
+
+    /// Makes the report begin with the events of the step that made the failure likely.
+    pub fn explain(&mut self, explanation: &Explanation) {
+        self.decision = self.turning_point(explanation);
     }
 
     /// Returns what the violation would cost a user.

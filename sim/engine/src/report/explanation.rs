@@ -7,7 +7,7 @@
 use std::fmt;
 
 /// The number of evenly spaced steps that are sampled first.
-const FIRST_SAMPLES: u64 = 12;
+const FIRST_SAMPLES: u64 = 6;
 
 /// The result of continuing a run from one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,26 +33,28 @@ pub struct Explanation {
 
 impl Explanation {
     /// Samples a failing run of `steps` steps. `measure` continues the run `runs` times from a step, and returns the
-    /// time of that step and the number of failures.
-    pub fn search(steps: u64, runs: u64, mut measure: impl FnMut(u64) -> (u64, u64)) -> Self {
+    /// time of that step and the number of failures. If it returns `None`, so does the search.
+    pub fn search(steps: u64, runs: u64, mut measure: impl FnMut(u64) -> Option<(u64, u64)>) -> Option<Self> {
         let mut sample = |step: u64| {
-            let (at, failures) = measure(step);
-            Sample { step, at, failures }
+            let (at, failures) = measure(step)?;
+            Some(Sample { step, at, failures })
         };
-        let mut samples = vec![sample(0)];
+        let mut samples = vec![sample(0)?];
         if samples[0].failures == runs {
-            return Self { runs, samples, rise: None };
+            return Some(Self { runs, samples, rise: None });
         }
         let mut points: Vec<u64> = (0..FIRST_SAMPLES).map(|nth| steps * nth / (FIRST_SAMPLES - 1)).collect();
         points.dedup();
-        samples.extend(points.into_iter().skip(1).map(&mut sample));
+        for step in points.into_iter().skip(1) {
+            samples.push(sample(step)?);
+        }
         let gain = |[before, after]: &[Sample; 2]| after.failures.saturating_sub(before.failures);
         // A rise of less than a fifth may be sampling noise.
         let is_clear = |pair: &[Sample; 2]| 5 * gain(pair) >= runs;
         let largest = samples.windows(2).map(|pair| [pair[0], pair[1]]).max_by_key(gain);
         let mut rise = largest.filter(|pair| is_clear(pair) || (gain(pair) > 0 && 2 * samples[0].failures < runs));
         while let Some([before, after]) = rise.filter(|[before, after]| after.step - before.step > 1) {
-            let middle = sample(before.step.midpoint(after.step));
+            let middle = sample(before.step.midpoint(after.step))?;
             samples.push(middle);
             let half = std::cmp::max_by_key([before, middle], [middle, after], gain);
             if !is_clear(&half) {
@@ -61,7 +63,7 @@ impl Explanation {
             rise = Some(half);
         }
         samples.sort_by_key(|sample| sample.step);
-        Self { runs, samples, rise }
+        Some(Self { runs, samples, rise })
     }
 }
 
@@ -92,7 +94,9 @@ mod tests {
     use super::*;
 
     fn rise(steps: u64, failures: impl Fn(u64) -> u64) -> Option<[u64; 2]> {
-        Explanation::search(steps, 50, |step| (step, failures(step))).rise.map(|pair| pair.map(|sample| sample.step))
+        Explanation::search(steps, 50, |step| Some((step, failures(step))))?
+            .rise
+            .map(|pair| pair.map(|sample| sample.step))
     }
 
     #[test]

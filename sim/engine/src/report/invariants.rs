@@ -78,6 +78,10 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         None,
         "The balancer could copy the data of a healthy broker, or undo an operator's placement.",
     ),
+    ("healed-early", None, "A short outage could make the cluster copy all the data of a broker."),
+    ("move-lost-majority", None, "A move could leave a partition without a leader until a failed broker returns."),
+    ("needless-warning", None, "Operators would learn to ignore warnings, or search for a fault that does not exist."),
+    ("mirror-rewound", None, "A group that has failed over would process records again."),
     ("follower-misread", None, "Consumers in different racks would read different records."),
     (
         "vote-twice",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use tidelog_broker::commit_point::CommitPoint;
 
 use crate::disturbances::COUNTERS;
 
@@ -15,7 +16,7 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
     acquisition_fault perturbation stalled_read delayed_verification query_failure brokers_given_up controllers_lost \
     store_delay store_error store_hold store_damaged_response store_outage own_store lifecycle_deletion \
-    damaged_upload outdated_store foreign_count disk_damage \
+    damaged_upload outdated_store foreign_count disk_damage commit_point \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
@@ -69,6 +70,21 @@ pub struct Tally {
     /// How often each rare situation occurred, by name. `checked:RULE` and `excused:RULE` count the cases of a rule that a
     /// disturbance can excuse.
     pub marks: BTreeMap<String, u64>,
+    /// Some of the commit points that the run has passed during its faults.
+    #[serde(skip)]
+    pub passes: Vec<Pass>,
+}
+
+/// One pass of a commit point during the faults.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Pass {
+    /// The kind of the point.
+    pub point: CommitPoint,
+    pub(crate) nth: u32,
+    /// The virtual time, in microseconds.
+    pub(crate) at: u64,
+    /// The number of operations in flight.
+    pub(crate) operations: u8,
 }
 
 impl Tally {
@@ -82,8 +98,14 @@ impl Tally {
         let of_brokers = tidelog_broker::coverage::ALL.iter().copied();
         of_brokers
             .chain(Self::defensive_branches())
+            .chain(Self::limits())
             .chain(SITUATIONS.split(' '))
             .chain(COUNTERS.as_flattened().iter().copied())
+    }
+
+    /// The names of the brokers' limits on work. A run counts each as a situation once a broker has reached it.
+    pub fn limits() -> impl Iterator<Item = &'static str> {
+        tidelog_broker::work_limits::WorkLimit::ALL.iter().map(|limit| limit.name())
     }
 
     /// The keys of [`Tally::marks`] that name a defensive branch of the broker, the client or Connect.

@@ -273,6 +273,7 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
                 digest.word(replica.0);
             });
         }
+        Event::Committing(_) => {}
         Event::Sometimes(name) if tidelog_broker::coverage::DEFENSIVE.contains(name) => {}
         Event::Sometimes(name) => {
             hash(&[12]);

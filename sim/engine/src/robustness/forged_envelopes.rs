@@ -213,9 +213,11 @@ impl Receiver<'_> {
             ("a snapshot request from a non-member", non_member(own), SnapshotBody::Want),
         ];
         for (description, from, body) in forged {
+            // A move can make a correct broker send a message as a stranger.
+            let notes = usize::from(from != non_member(own));
             let copies =
                 vec![SnapshotMessage { group: own.group, from, to: own.replica, index: own.last.next(), body }];
-            let refused = Reaction { notes: 1, copies_refused: 1, ..Reaction::default() };
+            let refused = Reaction { notes, copies_refused: 1, ..Reaction::default() };
             self.expect(description, Envelope { copies, ..self.blank.clone() }, refused)?;
         }
         Ok(())

@@ -84,13 +84,7 @@ impl Scenario {
         scenario.finish_focus();
         scenario.draw_aimed_faults(shape);
         scenario.draw_scaling(shape);
-        scenario.draw_perturbations();
-        scenario.draw_links();
-        super::bit_flips::draw_bit_flips(&mut scenario);
-        scenario.draw_timers();
-        scenario.draw_backups(shape);
-        super::damage::draw_damage(&mut scenario, shape);
-        super::retention::draw_retention(&mut scenario);
+        draw_conditions(&mut scenario, shape);
         scenario
     }
 
@@ -229,6 +223,19 @@ impl Scenario {
             }
         }
     }
+}
+
+/// Draws what depends on the finished cluster and its workloads.
+fn draw_conditions(scenario: &mut Scenario, shape: &Shape) {
+    scenario.draw_perturbations();
+    scenario.draw_links();
+    super::bit_flips::draw_bit_flips(scenario);
+    scenario.draw_timers();
+    scenario.draw_backups(shape);
+    super::damage::draw_damage(scenario, shape);
+    super::retention::draw_retention(scenario);
+    scenario.draw_limits();
+    super::calm::draw_calm(scenario);
 }
 
 fn draw_topics(rng: &mut Rng) -> Vec<TopicSpec> {

@@ -1,4 +1,4 @@
-//! The runs in which brokers look up each other's names and connect over links with a bandwidth.
+//! The runs in which the links between brokers have a bandwidth, and their name lookups fail.
 
 use serde::{Deserialize, Serialize};
 use tidelog_protocol::rng::Rng;
@@ -19,14 +19,6 @@ pub(crate) struct LinkSpec {
 }
 
 impl Scenario {
-    /// Whether the brokers' hosts run the state machines of their links. Otherwise every envelope leaves at once.
-    pub(crate) fn has_transport(&self) -> bool {
-        use LastingFaultKind::{FullLink, SlowNames};
-        let variations = &self.variations;
-        let needs_links = variations.lasting_fault.is_some_and(|fault| matches!(fault.kind, FullLink | SlowNames));
-        variations.links.is_some() || variations.scaling.is_some() || needs_links
-    }
-
     /// Limits the links of some runs, and makes some of the faults that stay network faults.
     pub(super) fn draw_links(&mut self) {
         use LastingFaultKind::{BrokenLink, Deaf, FullLink, Mute, SlowNames};
@@ -41,6 +33,6 @@ impl Scenario {
             bad_lookups: some(600, 50, 500),
             new_ips: some(500, 200, 1_000),
         };
-        self.variations.links = (self.brokers > 1 && rng.per_mille(200)).then_some(spec);
+        self.variations.links = (self.brokers > 1 && rng.per_mille(300)).then_some(spec);
     }
 }

@@ -3,10 +3,12 @@
 //! Each seed disables some faults and features (swarm testing), so that common behaviour does not always mask rare
 //! combinations. The field names of these types are keys in saved runs and must not change.
 
+pub(crate) mod aim;
 mod aimed_faults;
 mod backups;
 mod bit_flips;
 mod bulk_files;
+mod calm;
 mod changes;
 mod connect;
 mod connect_cluster;
@@ -17,6 +19,7 @@ mod focus;
 mod group_protocols;
 mod groups;
 pub(crate) mod lab;
+mod limits;
 mod links;
 mod liveness;
 mod mirror;

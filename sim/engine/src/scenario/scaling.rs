@@ -125,7 +125,14 @@ impl Scenario {
             ..ScalingSpec::default()
         };
         if spec.balancer && self.starts_with(FeatureLevel::LINKS) {
-            spec.heal_delay_ms = [0, 1, 300, 1_000][Rng::stream(self.seed, &[streams::SCALING, 4]).below(4) as usize];
+            let mut rng = Rng::stream(self.seed, &[streams::SCALING, 4]);
+            spec.heal_delay_ms = [0, 1, 300, 1_000, 2_000][rng.below(5) as usize];
+            // The operator's moves pin their partitions, which leaves healing little to do. A broker that shuts down is
+            // fenced at once, so its outages last about as long as the delay.
+            if self.is_focused() && spec.heal_delay_ms >= 1_000 {
+                spec.moves *= 5;
+                self.rates.stop = self.rates.stop.max(rng.between(25, 50));
+            }
         }
         if members && can_scale {
             self.draw_topology(&mut spec, &mut rng);

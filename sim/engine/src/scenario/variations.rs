@@ -4,7 +4,7 @@
 
 use std::num::{NonZeroU8, NonZeroU16};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
@@ -60,13 +60,16 @@ pub struct Variations {
     /// The brokers' budget for a slice of a tick or of a large request, if it is lower than usual.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slice_units: Option<NonZeroU8>,
-    /// The most inputs in one step of a broker, if brokers take them in batches as the server does.
+    /// The share of the brokers' limits on work, per thousand, that are low.
+    pub(crate) low_limits: u16,
+    /// The most inputs in one step of a broker. `None` means no limit, as on the server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) step_inputs: Option<NonZeroU8>,
-    /// The most fetch sessions of each broker, if brokers cache any. A consumer then uses them.
+    /// The most fetch sessions of each broker, with a consumer that uses them. `None` means the server's default, and no
+    /// such consumer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fetch_session_slots: Option<NonZeroU8>,
-    /// The brokers' `file.delete.delay.ms`, if they erase removed records as the server does.
+    /// The brokers' `file.delete.delay.ms`. `None` means the server's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) file_delete_delay_ms: Option<NonZeroU16>,
     /// The transactional workloads, if any.
@@ -90,9 +93,9 @@ pub struct Variations {
     /// The use of bulk files, if the brokers may write any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bulk_files: Option<BulkFileSpec>,
-    /// Whether leaders leave their commit index to the next append or heartbeat, as those of the server do.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) deferred_commit_notices: bool,
+    /// A key in saved runs of release 0.5.0. Brokers always defer their commit notices.
+    #[serde(skip_serializing, deserialize_with = "ignore_flag")]
+    pub(crate) deferred_commit_notices: (),
     /// The size of the brokers' disks, if they have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeSpec>,
@@ -165,9 +168,19 @@ pub struct Variations {
     /// The fault that stays during the first liveness check, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasting_fault: Option<super::LastingFault>,
+    /// Whether the run has no faults before its liveness checks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) calm: bool,
+    /// The fault at a commit point, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) aim: Option<super::aim::Aim>,
     /// The step after which the run makes other random choices than its seed's. Only `branch_after` sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) branch_step: Option<u64>,
+}
+
+fn ignore_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    bool::deserialize(deserializer).map(drop)
 }
 
 impl Variations {
@@ -222,12 +235,11 @@ impl Scenario {
         self.variations.offset_write_failures = some(600, 50, 400);
         self.variations.file_rotations = some(700, 20, 300);
         self.variations.page_records = NonZeroU8::new(some(250, 2, 40) as u8);
-        self.variations.deferred_commit_notices = some(800, 1, 1) > 0;
         self.variations.slice_units = NonZeroU8::new(some(300, 8, 40) as u8);
-        self.variations.fetch_session_slots = NonZeroU8::new(some(400, 1, 3) as u8);
+        self.variations.fetch_session_slots = NonZeroU8::new(some(1_000, 1, 3) as u8);
         self.variations.connect_transforms = some(750, 1, 1) > 0 && self.connect.is_some();
         self.variations.connect_probes = some(600, 1, 1) > 0 && self.connect.is_some();
-        self.variations.file_delete_delay_ms = NonZeroU16::new(some(250, 5_000, 10_000) as u16);
-        self.variations.step_inputs = NonZeroU8::new(some(600, 2, 32) as u8);
+        self.variations.file_delete_delay_ms = NonZeroU16::new(some(1_000, 3_000, 8_000) as u16);
+        self.variations.step_inputs = NonZeroU8::new(some(1_000, 2, 32) as u8);
     }
 }

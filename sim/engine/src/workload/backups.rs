@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use tidelog_broker::backup::{self, BackupId, CreateOptions, Error, Failure, Op, Output};
+use tidelog_broker::commit_point::CommitPoint;
 use tidelog_broker::object_store::StoreCommand;
 use tidelog_client::{CallId, Config, NodeOperation, Operation, Outcome};
 use tidelog_protocol::rng::Rng;
@@ -13,12 +14,15 @@ use tidelog_protocol::time::Duration;
 
 use crate::machine::command_host::{CommandHost, advance, request};
 use crate::random::streams;
+use crate::scenario::aim::{AimedFault, Mishap};
 use crate::scenario::{BackupSpec, SECOND, Scenario};
 use crate::workload::backup_store::{Ended, SharedBackups};
 use crate::workload::program::{Program, WorkloadContext, client_config, config_for_incarnation};
 
 /// The longest duration of a request to a store, in microseconds.
 const STORE_LATENCY: u64 = 4_000;
+/// The duration of a request that an aimed fault hits.
+const HANG_TIME: u64 = 300_000;
 
 /// A running command, and when it started.
 struct Command(Pin<Box<dyn Future<Output = Result<Option<BackupId>, Error>>>>, u64);
@@ -41,6 +45,8 @@ struct Operator {
     pending_calls: usize,
     /// The requests to the backups' store, by the time of their effect and their ticket. They survive a kill.
     requests: BTreeMap<(u64, u64), StoreCommand>,
+    /// What the aimed faults do to some of those requests, by ticket.
+    mishaps: BTreeMap<u64, Mishap>,
     next_start: u64,
     /// After so many more responses of brokers, the command is suspended until `suspended_until`.
     suspends_after: Option<u64>,
@@ -63,6 +69,7 @@ pub(super) fn programs(scenario: &Scenario) -> impl Iterator<Item = Box<dyn Prog
             command: None,
             pending_calls: 0,
             requests: BTreeMap::new(),
+            mishaps: BTreeMap::new(),
             suspends_after: None,
             suspended_until: 0,
             is_draining: false,
@@ -108,13 +115,42 @@ impl Operator {
         let done = &mut self.host.0.borrow_mut().done;
         let later = self.requests.split_off(&(cx.now + 1, 0));
         for ((_, ticket), command) in std::mem::replace(&mut self.requests, later) {
-            let fails = cx.now < cx.faults_end && self.rng.per_mille(self.spec.errors.into());
-            let result = (!fails || self.rng.per_mille(500)).then(|| request(&mut shared.store, &command));
+            let mut mishap = self.mishaps.remove(&ticket);
+            if cx.now < cx.faults_end && self.rng.per_mille(self.spec.errors.into()) {
+                mishap = Some(if self.rng.per_mille(500) { Mishap::Fails } else { Mishap::IsLost });
+            }
+            let fails = matches!(mishap, Some(Mishap::Fails | Mishap::IsLost));
+            let result = (mishap != Some(Mishap::IsLost)).then(|| request(&mut shared.store, &command));
             done.push_back((ticket, result.filter(|_| !fails).unwrap_or(Err(Failure::Failed("timeout".to_owned())))));
         }
         shared.remote.retain(|(nth, ticket), (_, result)| {
             result.take_if(|_| *nth == self.nth).map(|result| done.push_back((*ticket, result))).is_none()
         });
+    }
+
+    /// Injects the fault that is aimed at the commit point of a command, if there is one.
+    fn pass(&mut self, point: CommitPoint, cx: &mut WorkloadContext<'_>) {
+        if cx.now >= cx.faults_end {
+            return;
+        }
+        let effect = match cx.aiming.pass(cx.now, point, &|| self.requests.len()) {
+            None => return,
+            Some(AimedFault::Quiet) => "the clients stop".to_owned(),
+            Some(AimedFault::Crash) => {
+                self.command = None;
+                "the command is interrupted".to_owned()
+            }
+            Some(AimedFault::Operation(position, mishap)) => {
+                let Some(&(at, ticket)) = self.requests.keys().nth(position.into()) else { return };
+                // The other requests complete first.
+                let command = self.requests.remove(&(at, ticket)).expect("the key was just found");
+                self.requests.insert((cx.now + HANG_TIME, ticket), command);
+                self.mishaps.insert(ticket, mishap);
+                format!("a request to its store {}", mishap.verb())
+            }
+        };
+        let text = format!("at the commit point `{point}` of a backup, {effect}");
+        cx.shared.servers.lines.push((Some("commit_point"), text));
     }
 
     fn end(&mut self, started: u64, result: Result<Option<BackupId>, Error>, cx: &mut WorkloadContext<'_>) {
@@ -154,7 +190,8 @@ impl Program for Operator {
                 Poll::Pending => self.command = Some(command),
             }
         }
-        let queues = &mut *self.host.0.borrow_mut();
+        let host = self.host.clone();
+        let queues = &mut *host.0.borrow_mut();
         for (ticket, op) in queues.started.drain(..) {
             match op {
                 Op::Broker(node, bytes) => {
@@ -167,6 +204,9 @@ impl Program for Operator {
                 Op::Remote(command) => _ = cx.shared.backups.remote.insert((self.nth, ticket), (command, None)),
                 op => unreachable!("only a restore has a disk, but got {op:?}"),
             }
+        }
+        if let Some(point) = queues.point.take() {
+            self.pass(point, cx);
         }
         let wait = match self.command {
             Some(_) => queues.deadline.map(|at| cx.when(at)),

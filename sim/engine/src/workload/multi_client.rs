@@ -53,6 +53,7 @@ impl MultiClientProcess {
             user: cx.user,
             faults_end: cx.faults_end,
             disturbances: &mut *cx.disturbances,
+            aiming: &mut *cx.aiming,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,

@@ -9,6 +9,7 @@ use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_sasl::Credentials;
 
+use crate::aiming::Aiming;
 use crate::disturbances::{Disturbance, Disturbances, Rule};
 use crate::scenario::Scenario;
 use crate::workload::history::Recorder;
@@ -27,6 +28,7 @@ pub(crate) struct WorkloadContext<'a> {
     /// The account with which the client logs in.
     pub(crate) user: Option<&'static str>,
     pub(crate) disturbances: &'a mut Disturbances,
+    pub(crate) aiming: &'a mut Aiming,
     /// When the faults end, in virtual microseconds.
     pub(crate) faults_end: u64,
     /// Output: calls to the Kafka client.

@@ -70,7 +70,7 @@ struct SessionReader {
     positions: BTreeMap<Partition, i64>,
 }
 
-/// Creates the consumer, if the brokers of the scenario cache sessions.
+/// Creates the consumer, if the scenario has one.
 pub(super) fn program(scenario: &Scenario) -> Option<Box<dyn Program>> {
     scenario.variations.fetch_session_slots?;
     let mut rng = Rng::stream(scenario.seed, &[streams::FETCH_SESSIONS]);

@@ -29,6 +29,7 @@ impl World {
         machines.hosts.iter_mut().for_each(|host| host.reseed(seeds.next_u64()));
         let own = [
             &mut rt.rng,
+            &mut rt.aiming.rng,
             &mut self.triggered.crash_rng,
             &mut self.triggered.formation_rng,
             &mut self.nemesis.read_rng,

@@ -1,6 +1,9 @@
 //! Runs the steps of the brokers, and passes their events and effects to the owners that react to them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use tidelog_broker::broker::step_time;
 use tidelog_broker::compute::{Job, Output};
 use tidelog_broker::coverage;
 use tidelog_broker::disk::DiskCommand;
@@ -15,7 +18,9 @@ use tidelog_protocol::kafka::Response;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::{Now, Timestamp};
 
-use super::checks::brokers::{check_after_step, check_coverage_point, check_initial_voters, check_second_cluster};
+use super::checks::brokers::{
+    check_after_step, check_calm, check_coverage_point, check_initial_voters, check_second_cluster,
+};
 use super::checks::last_copy::{check_last_copies, report_halt};
 use super::checks::observe_access;
 use super::cluster::Cluster;
@@ -23,6 +28,7 @@ use super::cluster::brokers::{
     check_is_current, end_process, on_unexpected_halt, restart_after, retire_or_replace_disk,
 };
 use super::cluster::traffic::{observe_connect_batch, observe_request, observe_response};
+use super::faults::commit_points::Committer;
 use super::faults::perturbations::Site;
 use super::faults::triggered::{apply_clock_glitch, maybe_delete_topic_now};
 use super::lab::LabRun;
@@ -34,7 +40,7 @@ use super::network::joined;
 use super::runtime::Runtime;
 use super::{CHECK_EVERY, SimEvent, World};
 use crate::disturbances::Disturbance;
-use crate::machine::host::Host;
+use crate::machine::host::{Host, Process};
 use crate::oracle::{Access, Emitted};
 use crate::random::distribution;
 use crate::report::{invariants, trace};
@@ -59,16 +65,12 @@ impl World {
         }
         let count = batch_len(host, &self.cluster.rt.scenario);
         let process = host.alive(incarnation).expect("the process was found above");
+        let fatal = take_fatal(process);
         let input = process.inbox.front().expect("a step is scheduled only when the inbox has an input");
-        let fatal = match input {
-            Input::DiskDone { op, .. } => process.fatal.take_if(|(failed, _)| failed == op).map(|(_, files)| files),
-            _ => None,
-        };
         let lost = if let Input::Lost { node } = input { Some(*node) } else { None };
         let is_batchable = input.is_batchable();
         let actor = Actor::Broker(broker_index, Cause::from(input));
-        let true_clocks = process.clock.read(now);
-        let clocks = apply_clock_glitch(&mut self.cluster.rt, true_clocks, input);
+        let [clocks, true_clocks] = step_clocks(&mut self.cluster.rt, process, input);
         let mut inputs = std::mem::take(&mut process.inputs);
         for _ in 0..count {
             let process = self.cluster.machines[broker_index].alive(incarnation);
@@ -98,18 +100,20 @@ impl World {
         if self.since_check == 0 {
             process.broker.check();
         }
-        process.next_step = (!process.inbox.is_empty()).then_some(next);
-        if process.next_step.is_some() {
-            rt.queue.push(next, SimEvent::Step { broker_index, incarnation, at: next });
-        }
+        schedule_next_step(rt, process, broker_index, incarnation);
+        let points: BTreeSet<_> = effects.events.iter().filter_map(Event::commit_point).collect();
         self.handle_events(broker_index, true_clocks, paused, &mut effects);
         if let Some(conn) = requester {
             let Cluster { rt, machines, oracles, .. } = &mut self.cluster;
             observe_access(rt, machines, oracles, broker_index, conn, Access::Stepped);
         }
         self.apply_effects(broker_index, incarnation, now + cost, &mut effects);
-        let Cluster { rt, machines, oracles, .. } = &mut self.cluster;
+        let Cluster { rt, machines, network, clients, oracles } = &mut self.cluster;
         effects.clear();
+        for point in points {
+            let committer = Committer::new(machines, broker_index, incarnation, requester);
+            committer.pass(rt, machines, network, clients, self.store.as_deref_mut(), point);
+        }
         machines.if_recording_broker(rt, broker_index, |scope, broker| scope.end_step(broker.unzip().0));
         if let Some(process) = machines[broker_index].alive(incarnation) {
             process.effects = effects;
@@ -183,6 +187,7 @@ impl World {
             batches.on_event(self.cluster.rt.now, &hosts[broker_index as usize], &event);
             self.react_to_event(broker_index, &event);
             let Cluster { rt, machines, network, oracles, .. } = &mut self.cluster;
+            check_calm(rt, oracles, broker_index, &event);
             if matches!(event, Event::Note(_)) {
                 check_is_current(rt, machines, oracles, broker_index);
             }
@@ -225,7 +230,8 @@ impl World {
                 }
                 rt.story.record(rt.now, rt.steps, Some(node), format!("broker {node}: {text}"))
             }
-            Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) | Event::Placement(_) => {}
+            Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) => {}
+            Event::Placement(_) | Event::Committing(_) => {}
             Event::Judged { group, judged, .. } => {
                 observe_connect_batch(rt, machines, clients, broker_index, *group, judged.fate)
             }
@@ -457,6 +463,7 @@ impl World {
             Job::Compact { batches, .. } => batches.clone(),
             _ => Bytes::new(),
         };
+        let is_recompression = matches!(job_input, Job::Recompress { .. });
         let output = Box::new(job_input.run());
         if let Output::Compacted(compacted) = &*output {
             rt.if_recording(|scope| compacted.iter().for_each(|it| scope.compacted(&input, it)));
@@ -465,6 +472,10 @@ impl World {
         let completion = SimEvent::Computed { broker_index, incarnation, job, output };
         let at = self.perturbations.delay_job(rt, &mut machines[broker_index], at + COMPUTE_MICROS);
         self.disk_faults.complete_or_hold(rt, machines, network, broker_index, at, completion);
+        let host = &mut machines[broker_index];
+        if is_recompression {
+            host.recompresses_until = host.recompresses_until.max(host.computes_until).max(host.held_until);
+        }
     }
 
     fn issue_disk_command(&mut self, broker_index: u32, incarnation: u64, at: u64, op: OpId, command: DiskCommand) {
@@ -647,6 +658,27 @@ impl World {
     }
 }
 
+fn schedule_next_step(rt: &mut Runtime, process: &mut Process, broker_index: u32, incarnation: u64) {
+    process.next_step = (!process.inbox.is_empty()).then_some(process.busy_until);
+    if let Some(at) = process.next_step {
+        rt.queue.push(at, SimEvent::Step { broker_index, incarnation, at });
+    }
+}
+
+/// Returns the files of a failed disk operation, if the next input is its result.
+fn take_fatal(process: &mut Process) -> Option<Vec<FileId>> {
+    let Input::DiskDone { op, .. } = process.inbox.front()? else { return None };
+    process.fatal.take_if(|(failed, _)| failed == op).map(|(_, files)| files)
+}
+
+/// Returns the time that a broker's step on `input` works with, and the same without a clock glitch.
+fn step_clocks(rt: &mut Runtime, process: &Process, input: &Input) -> [Now; 2] {
+    let read = process.clock.read(rt.now);
+    let clocks = step_time(&process.broker, apply_clock_glitch(rt, read, input), input);
+    let lag_ms = read.mono.since(clocks.mono).0 / 1_000;
+    [clocks, Now { mono: clocks.mono, wall: Timestamp(read.wall.0 - lag_ms as i64) }]
+}
+
 /// Returns the connection of the first request among a step's inputs.
 fn requester(inputs: &[Input]) -> Option<ConnId> {
     for input in inputs {
@@ -659,12 +691,13 @@ fn requester(inputs: &[Input]) -> Option<ConnId> {
 
 /// Draws the number of queued inputs that share a broker's next step.
 fn batch_len(host: &mut Host, scenario: &Scenario) -> usize {
-    let Some((max, process)) = scenario.variations.step_inputs.zip(host.process.as_ref()) else { return 1 };
+    let Some(process) = &host.process else { return 1 };
     // The checks of a failed disk operation look at its own step.
     if process.inbox.len() < 2 || process.fatal.is_some() {
         return 1;
     }
-    let count = host.step_rng.between(1, max.get().into()) as usize;
+    let count =
+        scenario.variations.step_inputs.map_or(usize::MAX, |max| host.step_rng.between(1, max.get().into()) as usize);
     process.inbox.iter().take(count).take_while(|input| input.is_batchable()).count().max(1)
 }
 
@@ -672,7 +705,7 @@ fn batch_len(host: &mut Host, scenario: &Scenario) -> usize {
 fn begin_step(rt: &mut Runtime, host: &mut Host, actor: Actor, is_batchable: bool) -> (u64, u64) {
     rt.extend_trace_prefix();
     let cost = distribution::STEP_COST.draw(&mut host.step_rng) * host.slowdown(rt.now);
-    // Inputs rarely queue up behind a broker as fast as this one.
+    // Inputs rarely queue up behind a broker as fast as this one, unless it pauses between its steps.
     let gathers = is_batchable && rt.scenario.variations.step_inputs.is_some();
     let gap = if gathers { distribution::STEP_GAP.draw(&mut host.step_rng) } else { 0 };
     host.steps += 1;

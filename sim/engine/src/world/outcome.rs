@@ -11,6 +11,7 @@ use super::clients::Clients;
 use super::cluster::Cluster;
 use super::lab::verdict::POLICY;
 use super::loops::{Actor, Cause};
+use super::machines::Machines;
 use super::robustness_tests::run_robustness_tests;
 use super::runtime::Runtime;
 use crate::policy::checked::failure_in;
@@ -23,13 +24,15 @@ const ACKED_MIN: u64 = 100;
 impl World {
     /// Runs the final checks and returns the outcome. Call it after [`World::run`].
     pub fn outcome(&mut self) -> Outcome {
-        let Cluster { rt, clients, .. } = &mut self.cluster;
+        let Cluster { rt, machines, clients, .. } = &mut self.cluster;
         rt.tally.acked = clients.record.acked();
         rt.tally.polled = clients.record.records_polled();
         rt.loops.begin_final_checks();
         tally_connect_cluster(rt, clients);
         tally_work(rt, clients);
         std::mem::take(&mut clients.shared.reached).into_iter().for_each(|name| rt.tally.mark(name));
+        tally_limits(rt, machines);
+        rt.tally.passes.clone_from(&rt.aiming.passes);
         let cut_short = self.was_cut_short();
         if !cut_short && !self.cluster.oracles.has_safety_findings() {
             let Cluster { rt, machines, clients, oracles, .. } = &mut self.cluster;
@@ -66,7 +69,7 @@ impl World {
             Some((verdict, _)) => *verdict,
             None if cut_short => Verdict::Pass,
             None if self.lab.is_some() => return self.lab_outcome(),
-            None if !did_enough_work(&self.cluster.rt) || !self.cluster.rt.tally.touched_state() => Verdict::Vacuous,
+            None if !did_enough_work(&self.cluster.rt) || !was_disturbed_or_calm(&self.cluster.rt) => Verdict::Vacuous,
             None => Verdict::Pass,
         };
         self.build_outcome(verdict, findings.into_iter().map(|(_, finding)| finding).collect())
@@ -162,6 +165,16 @@ fn did_enough_work(rt: &Runtime) -> bool {
         return rt.scenario.focus().iter().any(|feature| feature.did_work(&rt.tally));
     }
     rt.tally.acked >= ACKED_MIN
+}
+
+fn was_disturbed_or_calm(rt: &Runtime) -> bool {
+    rt.tally.touched_state() || rt.scenario.variations.calm
+}
+
+fn tally_limits(rt: &mut Runtime, machines: &Machines) {
+    for limit in machines.hosts.iter().flat_map(|host| host.config.settings.limits.reached()) {
+        rt.tally.mark(limit.name());
+    }
 }
 
 #[cfg(test)]

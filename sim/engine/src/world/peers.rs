@@ -48,7 +48,7 @@ impl World {
         }
         network.filter(rt, at, (broker_index, target), &mut envelope);
         self.transaction_faults.intercept_envelope(rt, machines, network, broker_index, target, &mut envelope);
-        network.send(rt, machines, at, envelope);
+        network.with_transport(rt, machines, |links, cx| links.send(cx, at, envelope));
     }
 
     pub(super) fn deliver_envelope(

@@ -46,6 +46,19 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Returns the scheduled events, each with its slot, in no particular order.
+    pub(crate) fn scheduled(&self) -> impl Iterator<Item = (usize, &T)> {
+        self.slots.iter().enumerate().filter_map(|(slot, entry)| Some((slot, &entry.as_ref()?.0)))
+    }
+
+    /// Moves the event in `slot` to the time `at`. It takes time in proportion to the length of the queue.
+    pub(crate) fn reschedule(&mut self, slot: usize, at: u64) {
+        self.keys.extend(self.first.take().map(Reverse));
+        self.keys.retain(|key| key.0 as usize % (1 << SLOT_BITS) != slot);
+        self.sequence += 1 << SLOT_BITS;
+        self.keys.push(Reverse(u128::from(at) << 64 | u128::from(self.sequence | slot as u64)));
+    }
+
     /// Returns the time of the next event, or `u64::MAX` if there is none.
     #[inline]
     pub(crate) fn next_at(&self) -> u64 {
@@ -76,5 +89,15 @@ mod tests {
         queue.push(1, 'b');
         let order: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
         assert_eq!(order, [(1, 'a'), (1, 'b'), (5, 'c'), (5, 'd')]);
+    }
+
+    #[test]
+    fn rescheduled_event_occurs_once_at_its_new_time() {
+        let mut queue = Queue::new();
+        [(1, 'a'), (2, 'b'), (3, 'c')].into_iter().for_each(|(at, event)| queue.push(at, event));
+        let (slot, _) = queue.scheduled().find(|(_, event)| **event == 'a').unwrap();
+        queue.reschedule(slot, 3);
+        let order: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
+        assert_eq!(order, [(2, 'b'), (3, 'c'), (3, 'a')]);
     }
 }

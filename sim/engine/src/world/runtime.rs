@@ -6,6 +6,7 @@ use tidelog_protocol::rng::Rng;
 use super::loops::{Actor, LoopGuard};
 use super::queue::Queue;
 use super::{Phase, SimEvent};
+use crate::aiming::Aiming;
 use crate::disturbances::Disturbances;
 use crate::random::streams;
 use crate::recording::event::{Process, Weight};
@@ -37,6 +38,7 @@ pub(crate) struct Runtime {
     pub(super) partition_names: PartitionNames,
     pub(super) tally: Tally,
     pub(super) disturbances: Disturbances,
+    pub(super) aiming: Aiming,
     pub(super) trace: Option<Sink>,
     pub(super) trace_prefix: Option<String>,
     /// Records events for a report. See `World::start_recording`.
@@ -61,6 +63,7 @@ impl Runtime {
             partition_names: PartitionNames::default(),
             tally: Tally::default(),
             disturbances: Disturbances::default(),
+            aiming: Aiming::new(scenario.variations.aim, scenario.seed),
             trace,
             trace_prefix: keeps_prefix.then(String::new),
             recorder: None,

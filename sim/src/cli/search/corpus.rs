@@ -10,8 +10,11 @@ use super::Kept;
 use super::reach::Point;
 use crate::cli::out;
 
-/// The most runs that [`select`] returns.
-const RUNS_MAX: usize = 100;
+/// The most events in all runs that [`select`] returns. That leaves a short search time for other runs.
+const COST_MAX: u64 = 1_300_000;
+
+/// A run with one broker is worth this many times less, because it reaches its points without replication.
+const SINGLE_DISCOUNT: u64 = 4;
 
 const BUILT_IN: &str = include_str!("../../../corpus.txt");
 
@@ -57,27 +60,36 @@ pub(super) fn select<'a>(runs: &[&'a Kept]) -> Vec<&'a Case> {
     let mut times_reached: BTreeMap<Point, u32> = BTreeMap::new();
     let mut candidates: BinaryHeap<(u64, usize)> = (0..runs.len()).map(|nth| (u64::MAX, nth)).collect();
     let mut chosen = Vec::new();
-    while let Some((_, nth)) = candidates.pop().filter(|_| chosen.len() < RUNS_MAX) {
+    let mut total_cost = 0;
+    while let Some((_, nth)) = candidates.pop() {
         let Kept { case, points, cost } = runs[nth];
-        let worth_of = |point: &Point| weight(*point) >> times_reached.get(point).map_or(0, |times| (*times).min(63));
-        let worth = points.iter().map(worth_of).sum::<u64>() / cost;
+        if total_cost + cost > COST_MAX {
+            continue;
+        }
+        let worth_of = |point: &Point| worth(*point, times_reached.get(point).copied().unwrap_or(0));
+        let value =
+            points.iter().map(worth_of).sum::<u64>() / cost / if runs[nth].is_single() { SINGLE_DISCOUNT } else { 1 };
         // A run's worth only falls, so the others need no update while this one stays ahead of their old values.
-        if candidates.peek().is_some_and(|(other, _)| *other > worth) {
-            candidates.push((worth, nth));
+        if candidates.peek().is_some_and(|(other, _)| *other > value) {
+            candidates.push((value, nth));
             continue;
         }
         points.iter().for_each(|point| *times_reached.entry(*point).or_default() += 1);
+        total_cost += cost;
         chosen.push(case);
     }
     chosen
 }
 
-fn weight(point: Point) -> u64 {
-    match point {
-        Point::Mark(_) => 1 << 36,
-        Point::Edge(_) => 1 << 33,
-        Point::Pair(..) => 1 << 30,
-    }
+fn worth(point: Point, times_reached: u32) -> u64 {
+    let (bits, halvings) = match point {
+        // Each feature gets its run first. That must not leave too little for the other points.
+        Point::Failover(_) => (46, 6 * times_reached),
+        Point::Mark(_) => (36, times_reached),
+        Point::Edge(_) => (33, times_reached),
+        Point::Pair(..) => (30, times_reached),
+    };
+    (1_u64 << bits).unbounded_shr(halvings)
 }
 
 #[cfg(test)]
@@ -85,9 +97,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn built_in_corpus_has_each_feature_on_a_cluster() {
+        let cases = load(&[]).unwrap();
+        for feature in tidelog_sim::Feature::all() {
+            let has_it = |case: &Case| case.scenario.brokers > 1 && case.scenario.focus().contains(&feature);
+            assert!(cases.iter().any(has_it), "{feature:?}");
+        }
+    }
+
+    #[test]
     fn built_in_corpus_is_written_as_it_was_read() {
         let cases = load(&[]).unwrap();
-        assert_eq!(cases.len(), RUNS_MAX);
         assert_eq!(parse(&text(cases[..3].iter())).unwrap(), cases[..3]);
     }
 

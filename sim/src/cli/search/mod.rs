@@ -1,9 +1,10 @@
 //! Chooses the runs of a campaign by what earlier runs have reached.
 //!
-//! A search starts with a corpus. After that, it alternates between new seeds and mutations of the runs that reached a
-//! rare [`Point`]. Each choice depends only on the runs before a [`horizon`], in the order of their numbers, so the
-//! number of threads and their timing change nothing.
+//! A search starts with a corpus. After that, it takes [`TURNS`] between new seeds, repetitions with a fault at a commit
+//! point, and mutations of the runs that reached a rare [`Point`]. Each choice depends only on the runs before a
+//! [`horizon`], in the order of their numbers, so the number of threads and their timing change nothing.
 
+mod aims;
 pub(super) mod corpus;
 mod edges;
 mod reach;
@@ -14,11 +15,19 @@ use std::rc::Rc;
 use tidelog_protocol::rng::Rng;
 use tidelog_sim::shrink::Case;
 
+use aims::Aims;
 use reach::Point;
 pub(super) use reach::Reach;
 
-/// After the corpus, one run in this many is a new seed.
-const SEED_INTERVAL: u64 = 2;
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    Seed,
+    Repetition,
+    Mutation,
+}
+
+/// The order of the runs after the corpus.
+const TURNS: [Turn; 5] = [Turn::Seed, Turn::Repetition, Turn::Seed, Turn::Repetition, Turn::Mutation];
 /// A mutation is aimed at the best of this many random points.
 const CANDIDATES: usize = 32;
 
@@ -29,11 +38,18 @@ pub(super) enum Choice {
     Case(Box<Case>),
 }
 
-/// A run that is the cheapest to reach some point.
+/// A run that is the cheapest to reach some point, or that is to be repeated.
 struct Kept {
     case: Case,
     points: Vec<Point>,
     cost: u64,
+}
+
+impl Kept {
+    /// Whether the run has one broker. Such runs are the cheapest, but they test no failover.
+    fn is_single(&self) -> bool {
+        self.case.scenario.brokers == 1
+    }
 }
 
 /// The statistics of a point.
@@ -56,6 +72,7 @@ pub(super) struct Search {
     finished: BTreeMap<u64, Option<(Case, Reach)>>,
     known: Vec<Known>,
     index: BTreeMap<Point, usize>,
+    aims: Aims,
 }
 
 /// Returns how many runs must have finished before this one is chosen. The distance lets threads work in parallel.
@@ -73,17 +90,20 @@ impl Search {
             finished: BTreeMap::new(),
             known: Vec::new(),
             index: BTreeMap::new(),
+            aims: Aims::default(),
         }
     }
 
     /// Chooses the next run, or returns `None` if an earlier one must finish first.
     pub(super) fn choose(&mut self) -> Option<Choice> {
+        let turn = TURNS[(self.chosen % TURNS.len() as u64) as usize];
         let choice = match self.corpus.next() {
             Some(case) => Choice::Case(Box::new(case)),
-            None if self.chosen.is_multiple_of(SEED_INTERVAL) => Choice::Seed,
+            None if turn == Turn::Seed => Choice::Seed,
             None => {
                 self.count_until(horizon(self.chosen))?;
-                self.mutate().map_or(Choice::Seed, |case| Choice::Case(Box::new(case)))
+                let case = if turn == Turn::Repetition { self.aims.next(&mut self.rng) } else { self.mutate() };
+                case.map_or(Choice::Seed, |case| Choice::Case(Box::new(case)))
             }
         };
         self.chosen += 1;
@@ -121,6 +141,7 @@ impl Search {
 
     fn count(&mut self, case: Case, reach: &Reach) {
         let run = Rc::new(Kept { case, points: reach.moments.keys().copied().collect(), cost: reach.cost.max(1) });
+        self.aims.add(&run, &reach.passes);
         for (&point, &moment) in &reach.moments {
             let nth = *self.index.entry(point).or_insert_with(|| {
                 self.known.push(Known { count: 0, cheapest: Rc::clone(&run), moment });
@@ -128,7 +149,7 @@ impl Search {
             });
             let known = &mut self.known[nth];
             known.count += 1;
-            if run.cost < known.cheapest.cost {
+            if (run.is_single(), run.cost) < (known.cheapest.is_single(), known.cheapest.cost) {
                 known.cheapest = Rc::clone(&run);
                 known.moment = moment;
             }
@@ -170,7 +191,7 @@ mod tests {
             let Some(number) = running.pop() else { return (cases, search.into_corpus()) };
             let case = cases[number].clone();
             let moments = case.plan.faults.iter().map(|timed| (Point::Edge(timed.at as u32 % 500), timed.at)).collect();
-            let reach = Reach { moments, cost: case.scenario.chaos };
+            let reach = Reach { moments, cost: case.scenario.chaos, ..Reach::default() };
             search.finish(number as u64, Some((case, reach)));
         }
     }
@@ -193,7 +214,7 @@ mod tests {
             case.scenario.settle += seed;
             let rare = [7, 9].contains(&seed).then_some(Point::Mark(0));
             let moments = [Point::Mark(1)].into_iter().chain(rare).map(|point| (point, 0)).collect();
-            search.count(case, &Reach { moments, cost: 1_000 - seed });
+            search.count(case, &Reach { moments, cost: 1_000 - seed, ..Reach::default() });
         }
         let settles: Vec<u64> = (0..10).map(|_| search.mutate().unwrap().scenario.settle % 100).collect();
         // A mutation that adds a feature draws the setting again.

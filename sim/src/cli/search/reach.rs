@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_sim::{Outcome, SECOND, Tally, World};
+use tidelog_sim::{Feature, Outcome, Pass, SECOND, Tally, World};
 
 use super::edges;
 use crate::cli::pool;
@@ -18,6 +18,8 @@ pub(super) enum Point {
     Mark(u32),
     /// A mark, and another that occurred with it or just after it.
     Pair(u32, u32),
+    /// A feature did its work in a cluster in which a leader changed.
+    Failover(Feature),
 }
 
 /// The points that one run reached, and its cost.
@@ -27,6 +29,7 @@ pub(in crate::cli) struct Reach {
     pub(super) moments: BTreeMap<Point, u64>,
     /// The number of events. Unlike the real time, it is the same on every machine.
     pub(super) cost: u64,
+    pub(super) passes: Vec<Pass>,
 }
 
 /// The marks of a run so far.
@@ -42,7 +45,7 @@ impl Reach {
     pub(in crate::cli) fn of(world: &mut World) -> (Outcome, Self) {
         let mut reach = Self::default();
         let mut marks = Marks::default();
-        let outcome = pool::finish_with(world, |world| {
+        let mut outcome = pool::finish_with(world, |world| {
             loop {
                 let end = world.now() + INTERVAL;
                 world.run_until(end);
@@ -55,6 +58,12 @@ impl Reach {
         // The final checks count some marks only now, so their order is unknown.
         let last = marks.update(&outcome.tally).into_iter().map(Point::Mark);
         reach.extend(last.chain(edges::take_new().into_iter().map(Point::Edge)), world.now());
+        let scenario = world.inputs().0;
+        if scenario.brokers > 1 && outcome.tally.leader_changes > 0 {
+            let features = scenario.focus().into_iter().filter(|feature| feature.did_work(&outcome.tally));
+            reach.extend(features.map(Point::Failover), world.now());
+        }
+        reach.passes = std::mem::take(&mut outcome.tally.passes);
         reach.cost = world.step_watch().events();
         (outcome, reach)
     }

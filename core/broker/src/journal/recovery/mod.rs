@@ -35,6 +35,8 @@ use entries::LiveEntries;
 
 /// The chunk size for rereading a file after a read of the whole file failed.
 const READ_BYTES: u64 = 1024 * 1024;
+/// Small journal files take this many reads, so that tests reach the boundaries between them.
+const READS_PER_FILE_MIN: u64 = 8;
 /// The maximum number of concurrent reads of file headers.
 const READS_MAX: usize = 4;
 /// If the head is a bulk file, it is among this many newest ones. Only two can follow it: one whose first write was
@@ -102,12 +104,14 @@ impl Reading {
     }
 
     /// The length of the next read.
-    fn next_bytes(&self, sector_bytes: u32) -> u64 {
+    fn next_bytes(&self, settings: &Settings) -> u64 {
         if self.single_read {
             return self.end;
         }
         let at = self.bytes.len() as u64;
-        let max = if at < self.by_sector_until { u64::from(sector_bytes) } else { READ_BYTES };
+        let sector = u64::from(settings.sector_bytes);
+        let large = READ_BYTES.min(settings.file_bytes / READS_PER_FILE_MIN).next_multiple_of(sector).max(sector);
+        let max = if at < self.by_sector_until { sector } else { large };
         max.min(self.end - at)
     }
 
@@ -123,12 +127,12 @@ impl Reading {
 
     /// Falls back to smaller reads, or skips the sector if a single-sector read failed. Returns false if nothing is
     /// left to read.
-    fn on_read_error(&mut self, sector_bytes: u32) -> bool {
+    fn on_read_error(&mut self, settings: &Settings) -> bool {
         if std::mem::replace(&mut self.single_read, false) {
             return true;
         }
         let at = self.bytes.len() as u64;
-        let to = at + self.next_bytes(sector_bytes);
+        let to = at + self.next_bytes(settings);
         if at >= self.by_sector_until {
             self.by_sector_until = to;
             return true;
@@ -268,7 +272,7 @@ impl Recovery {
             let command = DiskCommand::Read {
                 file: reading.file,
                 at: reading.bytes.len() as u64,
-                len: reading.next_bytes(self.settings.sector_bytes),
+                len: reading.next_bytes(&self.settings),
             };
             out.push((self.next_tag, command));
         }
@@ -283,7 +287,7 @@ impl Recovery {
                 Ok(DiskOutput::Listed(_) | DiskOutput::Done) => panic!("a read must return bytes"),
                 // A bad sector must cost only the blocks in it, not the whole file or the start of the broker.
                 Err(DiskError::Io(_)) => {
-                    let more = reading.on_read_error(self.settings.sector_bytes);
+                    let more = reading.on_read_error(&self.settings);
                     (!more).then(|| std::mem::take(&mut reading.bytes).freeze())
                 }
                 Err(error @ (DiskError::Full | DiskError::Missing)) => {

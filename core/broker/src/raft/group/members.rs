@@ -141,7 +141,10 @@ impl RaftGroup {
         }
         let progress = self.raw.raft.prs();
         let caught_up = |replica: ReplicaId| progress.get(replica.0).is_some_and(|member| self.is_within_lag(member));
-        if let Some(change) = Change::towards(&self.conf, (target, controller_index), self.setup.replica, caught_up) {
+        let is_active = |replica: ReplicaId| progress.get(replica.0).is_some_and(|member| member.recent_active);
+        if let Some(change) = Change::towards(&self.conf, (target, controller_index), self.setup.replica, caught_up)
+            && change.keeps_majority(&self.conf, &|replica| replica == self.setup.replica || is_active(replica))
+        {
             self.propose_change(&change);
         }
     }

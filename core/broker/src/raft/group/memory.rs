@@ -74,6 +74,10 @@ fn is_damaged(group: &RaftGroup, index: Index, reads_batch: bool) -> bool {
 
 /// Returns whether an append may be sent. If it has a damaged entry, this starts the remedy.
 pub(super) fn verify_append(group: &mut RaftGroup, to: ReplicaId, append: &RaftMessage, output: &mut Output) -> bool {
+    // raft-rs has built the other appends of this step before the damaged entry was released, so they still have it.
+    if output.damaged.is_some_and(|index| append.index < index) {
+        return false;
+    }
     // A follower that drops a batch rejects the next append, which makes raft-rs probe it.
     let is_probe = group.raw.raft.prs().get(to.0).is_some_and(|progress| progress.state == ProgressState::Probe);
     // Entries are normally sent as they are appended. A later append may have what no follower can verify.

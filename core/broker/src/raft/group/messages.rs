@@ -214,6 +214,7 @@ mod tests {
             election_ticks_max: 20,
             heartbeat_ticks: 2,
             append_bytes: 1024 * 1024,
+            limits: Default::default(),
             mutants: Mutants::default(),
         };
         // This replica is not a member yet, and knows only the initial members.

@@ -154,7 +154,7 @@ impl RaftGroup {
     pub fn report_snapshot(&mut self, to: ReplicaId, installed: bool) {
         let status = if installed { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.raw.report_snapshot(to.0, status);
-        if installed {
+        if installed && self.conf.contains(to) {
             self.raw.store().request_snapshot(to.0);
         }
         self.set_timeout();

@@ -65,7 +65,7 @@ impl Replica {
             let retry_due = silent_ticks.is_multiple_of(COPY_RETRY_TICKS) && silent_ticks < limit;
             if let Some(to) = *to {
                 let should_end = !self.raft.leading() || silent_ticks >= limit || self.raft.matched(to) >= Some(*index);
-                let may_end = should_end || self.transfer.failures.has_failed(to);
+                let may_end = should_end || !self.raft.conf().contains(to) || self.transfer.failures.has_failed(to);
                 assert!(may_end || self.transfer.leases.contains_key(&to), "no lease ends without a reason");
                 let offers = sent.iter().any(|it| it.to == to && matches!(it.body, SnapshotBody::Offer(_)));
                 let Some(lease) = self.transfer.leases.get(&to).filter(|it| it.node != config.node) else { continue };

@@ -153,7 +153,7 @@ impl Replicas {
         let SnapshotMessage { group, from, to, index, body } = message;
         let Some(replica) = self.running.get_mut(&group) else { return };
         if replica.raft.validate_sender(node, group, from, to).is_err() {
-            return self.reject_message(group, node, cx);
+            return ignore_stranger(self);
         }
         let valid = match body {
             SnapshotBody::Offer(offer) => self.handle_offer(group, (node, from, to), index, &offer, cx),
@@ -205,7 +205,7 @@ impl Replicas {
         }
     }
 
-    pub(super) fn reject_message(&mut self, group: RaftGroupId, node: NodeId, cx: &mut Cx<'_>) {
+    fn reject_message(&mut self, group: RaftGroupId, node: NodeId, cx: &mut Cx<'_>) {
         self.pulls.refused += 1;
         let name = self.name_of(group);
         cx.out.event(Event::Note(format!("rejected an invalid snapshot message for {name} from broker {node}")));
@@ -262,4 +262,10 @@ impl Replicas {
         // Raise the threshold, so that entries that cannot be trimmed yet are not rescanned for every new entry.
         self.window_full_at = self.window_bytes + budget / 4;
     }
+}
+
+/// Counts a message from or for a replica that this one does not know. That is no reason for a warning: during a
+/// move, the brokers learn of new and removed replicas at different times, and the sender tries again.
+pub(super) fn ignore_stranger(replicas: &mut Replicas) {
+    replicas.pulls.refused += 1;
 }

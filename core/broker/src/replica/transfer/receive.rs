@@ -13,12 +13,13 @@ use crate::event::Event;
 use crate::halt::Unreadable;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::journal::{Mark, Ticket};
-use crate::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
+use crate::limits::{COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{Manifest, Progress, Received, SnapshotReceiver};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Loaded;
 use crate::peer_protocol::{Offer, SnapshotBody};
 use crate::raft::{Admission, Offered, Output};
+use crate::work_limits::WorkLimit;
 
 /// A snapshot being downloaded from the leader.
 #[derive(Debug)]
@@ -96,7 +97,7 @@ impl Replicas {
                 (download.idle_ticks, download.tenths_reported) = (0, 0);
             }
             // The leader repeats its offer, so the transfer is only delayed.
-            None if active_downloads >= COPIES_IN_MAX => {
+            None if cx.config.settings.limits.is_reached(WorkLimit::SnapshotDownloads, active_downloads) => {
                 if is_for_move {
                     self.queue_offer(QueuedOffer { group, parties: (node, from, to), index, offer: offer.clone() });
                 }

@@ -215,7 +215,9 @@ impl Replicas {
                 continue;
             }
             // A member under repair already has the entries, so its match index does not show that it has the files.
-            if !leading || (!lease.repairs_files && replica.raft.has_matched(*to, lease.index)) {
+            let has_all = !lease.repairs_files && replica.raft.has_matched(*to, lease.index);
+            // A move that was cancelled or changed has removed the member.
+            if !leading || has_all || !replica.raft.conf().contains(*to) {
                 replica.transfer.failures.forget(*to);
                 ended.push((*to, lease.node, true));
             } else if lease.is_unreadable && is_damaged {

@@ -10,9 +10,10 @@ use super::super::{Cx, Replica, Replicas};
 use super::message;
 use crate::controller::configs::dynamic::{BALANCER_RATE, BALANCER_RATE_DEFAULT, FOLLOWER_RATE, LEADER_RATE};
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
-use crate::limits::{COPIES_IN_MAX, LEASE_ELECTIONS};
+use crate::limits::LEASE_ELECTIONS;
 use crate::peer_protocol::{Offer, SnapshotBody};
 use crate::time::{Duration, Instant};
+use crate::work_limits::WorkLimit;
 
 /// A bucket saves up at most the bytes of this time.
 const BURST: Duration = Duration::from_millis(250);
@@ -166,7 +167,9 @@ impl Replicas {
 
     /// Starts the downloads of queued offers, as far as the limit allows.
     pub(super) fn start_queued_offers(&mut self, cx: &mut Cx<'_>) {
-        while !self.throttles.offers.is_empty() && self.active_downloads(true, cx) < COPIES_IN_MAX {
+        while !self.throttles.offers.is_empty()
+            && !cx.config.settings.limits.is_reached(WorkLimit::SnapshotDownloads, self.active_downloads(true, cx))
+        {
             let Some(QueuedOffer { group, parties, index, offer }) = self.throttles.offers.pop_front() else { return };
             if self.download_class(group).is_some() {
                 self.handle_offer(group, parties, index, &offer, cx);

@@ -323,7 +323,7 @@ impl Sessions {
 
     /// Returns whether the cache has room for a new session. Evicts the unused sessions if it has none.
     fn make_room(&mut self, cx: &Cx<'_>, partitions: usize) -> bool {
-        let slots = cx.config.settings.fetch_session_slots.unwrap_or(0) as usize;
+        let slots = cx.config.settings.fetch_session_slots as usize;
         let has_room = |it: &Self| it.cached < slots && it.cached_slots + partitions <= PARTITIONS_MAX;
         let now = cx.now.mono;
         if !has_room(self) && now >= self.next_eviction {

@@ -123,7 +123,7 @@ impl GroupCoordinator {
         let is_unused = by_age && usage.is_empty && (!shard.is_loaded(name) || has_members);
         let delete_group = is_unused && table.offsets(name).all(|(topic, _, entry)| is_obsolete(topic, &entry.offset));
         let obsolete = table.offsets(name).filter(|(topic, _, entry)| is_obsolete(topic, &entry.offset));
-        let Some((write, tombstones)) = build_tombstones(table, name, obsolete, delete_group, cx.time.stamp) else {
+        let Some((write, tombstones)) = build_tombstones(table, name, obsolete, delete_group, cx) else {
             return 0;
         };
         shard.batcher.enqueue(write, WriteWaiter::Expiry(by_age, tombstones));

@@ -45,9 +45,10 @@ use crate::event::Event;
 use crate::id::{ConnId, RaftGroupId};
 use crate::kafka::messages::{HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest};
 use crate::kafka::{ErrorCode, RequestBody};
-use crate::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
+use crate::limits::GROUP_NAME_BYTES_MAX;
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant, Timestamp};
+use crate::work_limits::WorkLimit;
 use holding::Held;
 use limit_warnings::LimitWarnings;
 use membership::{MembershipApi, reject, respond};
@@ -58,9 +59,6 @@ use topic_names::TopicNames;
 
 /// The first SyncGroup version in which a member must name the protocol (KIP-559).
 const SYNC_PROTOCOL_FROM: i16 = 5;
-
-/// The most writes in one Raft entry. One step applies them all and sends their responses.
-const ENTRY_WRITES_MAX: usize = 500;
 
 /// A request that awaits a reply from its group's state machine.
 #[derive(Debug)]
@@ -286,14 +284,14 @@ impl GroupCoordinator {
         if !shard.is_current(cx.view, partition) {
             return;
         }
-        let mut remaining = GROUPS_ENTRY_BYTES_MAX;
+        let limits = &cx.config.settings.limits;
+        let mut bytes = 0;
         let mut count = 0;
-        let count_max = cx.config.settings.scaled(ENTRY_WRITES_MAX);
         let fits = |write: &GroupWrite| {
             count += 1;
-            let fits = write.batch.len() <= remaining && count <= count_max;
-            remaining = remaining.saturating_sub(write.batch.len());
-            fits
+            bytes += write.batch.len();
+            !limits.is_exceeded(WorkLimit::GroupEntryBytes, bytes)
+                && !limits.is_exceeded(WorkLimit::GroupEntryWrites, count)
         };
         let waiter = shard.waiter(partition);
         if let Some(writes) = shard.batcher.take_batch(fits) {

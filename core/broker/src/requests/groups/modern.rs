@@ -28,6 +28,7 @@ use crate::id::RaftGroupId;
 use crate::kafka::ErrorCode;
 use crate::requests::Action;
 use crate::security::authorizer::{Authorizer, Session};
+use crate::work_limits::WorkLimit;
 
 #[derive(Debug)]
 struct RunningJob {
@@ -53,6 +54,9 @@ impl Jobs {
         task: Task,
         sender: Option<Arc<Session>>,
     ) {
+        if matches!(task, Task::Assign(_)) {
+            cx.config.settings.limits.note_reached(WorkLimit::InlineAssignment);
+        }
         self.started += 1;
         let key = Key(self.started);
         self.running.insert(key, RunningJob { partition, group: group.to_owned(), sender });
@@ -85,7 +89,7 @@ pub(super) fn modern_config(cx: &Cx<'_>, kind: GroupType, name: &str) -> Config 
         heartbeat_interval: timers.heartbeat_interval,
         assignment_interval: timers.assignment_interval,
         size_max: members.size_max as usize,
-        inline_work_max: cx.config.settings.scaled(1_000),
+        inline_work_max: cx.config.settings.limits.get(WorkLimit::InlineAssignment),
         assignor: assignor.unwrap_or(NamedAssignor::UNIFORM),
         added_assignors,
         auto_offset_reset: config.auto_offset_reset,

@@ -136,7 +136,7 @@ impl GroupCoordinator {
     /// Stops waiting for read barriers, and starts to build the response.
     pub(super) fn start_response(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(query) = self.queries.remove(key) else { return };
-        let mut budget = Budget::REQUEST;
+        let mut budget = Budget::of_request(cx.config.settings.slice_units);
         self.continue_response(cx, key, query, &mut budget);
     }
 
@@ -145,7 +145,7 @@ impl GroupCoordinator {
         let queries = std::mem::take(&mut self.responding);
         let count = queries.len();
         for (key, query) in queries {
-            self.continue_response(cx, key, query, &mut Budget::SLICE.share(count));
+            self.continue_response(cx, key, query, &mut Budget::new(cx.config.settings.slice_units).share(count));
         }
     }
 

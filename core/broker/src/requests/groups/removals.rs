@@ -19,9 +19,9 @@ use crate::kafka::messages::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use crate::limits::GROUPS_ENTRY_BYTES_MAX;
 use crate::slices::Budget;
-use crate::time::{Instant, Timestamp};
+use crate::time::Instant;
+use crate::work_limits::WorkLimit;
 
 #[derive(Debug)]
 enum Target {
@@ -77,7 +77,7 @@ impl GroupCoordinator {
         if is_empty {
             return self.end_removal(cx, key);
         }
-        let mut budget = Budget::REQUEST;
+        let mut budget = Budget::of_request(cx.config.settings.slice_units);
         self.continue_removal(cx, key, &mut budget);
         self.propose_all(cx);
     }
@@ -147,14 +147,14 @@ impl GroupCoordinator {
                 return Err(ErrorCode::GroupIdNotFound);
             }
             Target::Groups if has_members => return Err(ErrorCode::NonEmptyGroup),
-            Target::Groups => build_tombstones(table, group, table.offsets(group), true, cx.time.stamp),
+            Target::Groups => build_tombstones(table, group, table.offsets(group), true, cx),
             Target::Offsets(response) => {
                 let subscribed = if has_members { subscription(shard, table, group)? } else { Subscribed::default() };
                 let deletable = validate_partitions(cx, response, &subscribed);
                 let offsets = table
                     .offsets(group)
                     .filter(|(topic, partition, _)| deletable.binary_search(&(*topic, *partition)).is_ok());
-                build_tombstones(table, group, offsets, false, cx.time.stamp)
+                build_tombstones(table, group, offsets, false, cx)
             }
         };
         Ok(write.map(|(write, tombstones)| {
@@ -245,16 +245,19 @@ pub(super) fn build_tombstones<'a>(
     group: &str,
     selected: impl Iterator<Item = (&'a str, i32, &'a OffsetEntry)>,
     delete_group: bool,
-    now: Timestamp,
+    cx: &Cx<'_>,
 ) -> Option<(GroupWrite, Tombstones)> {
-    let (mut records, mut offsets, mut remaining) = (Vec::new(), Vec::new(), GROUPS_ENTRY_BYTES_MAX);
+    let now = cx.time.stamp;
+    let mut records = Vec::new();
+    let mut offsets = Vec::new();
+    let mut bytes = 0;
     let mut is_last = true;
     for (topic, partition, entry) in selected {
-        if remaining == 0 {
+        if cx.config.settings.limits.is_reached(WorkLimit::GroupEntryBytes, bytes) {
             is_last = false;
             break;
         }
-        remaining = remaining.saturating_sub(group.len() + topic.len() + RECORD_BYTES);
+        bytes += group.len() + topic.len() + RECORD_BYTES;
         offsets.push(entry.write_id);
         records.push(Record::Offset { group: group.to_owned(), topic: topic.to_owned(), partition, value: None });
     }

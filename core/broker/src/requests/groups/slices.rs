@@ -38,7 +38,7 @@ impl GroupCoordinator {
             return;
         }
         // Applying a deletion takes as long as building it, so those that are not yet applied count as well.
-        let mut budget = Budget::SLICE;
+        let mut budget = Budget::new(cx.config.settings.slice_units);
         budget.spend(self.shards.values().map(Shard::pending_deletions).sum());
         self.continue_removals(cx, &mut budget);
         self.continue_scans(cx, &mut budget);
@@ -47,7 +47,7 @@ impl GroupCoordinator {
 
     /// Runs the groups whose deadline has passed.
     fn run_group_timers(&mut self, cx: &mut Cx<'_>) {
-        let mut budget = Budget::SLICE;
+        let mut budget = Budget::new(cx.config.settings.slice_units);
         for partition in self.shards.keys().copied().collect::<Vec<_>>() {
             while let Some(name) = self.shards.get_mut(&partition).and_then(|shard| shard.take_due(cx.now.mono)) {
                 budget.spend(Self::GROUP_UNITS + self.run_group(cx, partition, &name));
@@ -60,7 +60,7 @@ impl GroupCoordinator {
 
     /// Frees the groups of the partitions that this broker no longer leads.
     fn free_retired_groups(&mut self, cx: &Cx<'_>) {
-        let mut budget = Budget::SLICE;
+        let mut budget = Budget::new(cx.config.settings.slice_units);
         while let Some(groups) = self.retired.last_mut() {
             match groups.free_next() {
                 Some(size) => budget.spend(1 + size),

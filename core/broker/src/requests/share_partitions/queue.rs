@@ -24,9 +24,8 @@ use crate::requests::pending::{Key, Wait};
 use crate::requests::view::PartitionView;
 use crate::requests::{Action, Cx, Kind, Outcome, Waiter, authorize, fetch, throttle};
 use crate::time::{Duration, Instant};
+use crate::work_limits::WorkLimit;
 
-/// The most that one read returns, unless the first batch is larger.
-const READ_BYTES: usize = 1024 * 1024;
 /// How long a buffer is kept after its last use.
 const BUFFER_LIFETIME: Duration = Duration::from_secs(1);
 
@@ -205,7 +204,7 @@ impl Queue {
                 Offer::Archived => {}
                 Offer::NeedsRead => {
                     let budget = requests.memory.budget(cx.config.settings.fetch_bytes);
-                    let bytes = budget.min(cx.config.settings.scaled(READ_BYTES) as u64);
+                    let bytes = cx.config.settings.limits.cap(WorkLimit::ShareReadBytes, budget as usize) as u64;
                     return self.start_read(cx, writer.partition, (readable, config.read_committed), bytes);
                 }
             }

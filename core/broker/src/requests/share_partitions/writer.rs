@@ -23,11 +23,7 @@ use crate::requests::pending::Key;
 use crate::requests::view::PartitionView;
 use crate::requests::{Action, Cx, Kind, Waiter};
 use crate::time::{Duration, Instant};
-
-/// The maximum size of the operations in one entry. A larger operation gets an entry of its own.
-const ENTRY_BYTES_MAX: usize = 1024 * 1024;
-/// Timers of finished locks are dropped once they outnumber the stored ranges by this many.
-const STALE_TIMERS_MAX: usize = 256;
+use crate::work_limits::WorkLimit;
 
 /// Receives the result of an operation.
 #[derive(Debug)]
@@ -201,7 +197,7 @@ impl Writer {
         let mut bytes = 0;
         let fits = |operation: &Operation| {
             bytes += operation.encoded_bytes_max();
-            bytes <= ENTRY_BYTES_MAX
+            !cx.config.settings.limits.is_exceeded(WorkLimit::ShareEntryBytes, bytes)
         };
         let Some(operations) = self.batcher.take_batch(fits).map(|batch| Operation::encode(&batch)) else { return };
         if view.full || !cx.view.has_space_for(operations.len()) {
@@ -274,7 +270,8 @@ impl Writer {
         let expiry = cx.now.mono + cx.group_config(group).record_lock_duration;
         self.timers.insert(lock, expiry);
         self.next_expiry = Some(self.next_expiry.map_or(expiry, |next| next.min(expiry)));
-        if self.timers.len() > STALE_TIMERS_MAX + 2 * self.projected.size() {
+        let stale = self.timers.len().saturating_sub(2 * self.projected.size());
+        if cx.config.settings.limits.is_exceeded(WorkLimit::StaleLockTimers, stale) {
             self.drop_finished_timers();
         }
     }

@@ -213,7 +213,7 @@ fn each_out_of_range_partition_is_read_only_twice() {
 #[test]
 fn session_visits_an_idle_partition_only_once_a_second() {
     let mut harness = Harness::new();
-    harness.config.settings.fetch_session_slots = Some(1);
+    harness.config.settings.fetch_session_slots = 1;
     let wanted = FetchPartition { fetch_offset: 100, ..FetchPartition::default() };
     let topics = vec![FetchTopic { topic: "t".into(), partitions: vec![wanted], ..FetchTopic::default() }];
     let send =
@@ -232,7 +232,7 @@ fn session_visits_an_idle_partition_only_once_a_second() {
 #[test]
 fn session_that_outgrows_the_cache_is_evicted() {
     let mut harness = Harness::new();
-    harness.config.settings.fetch_session_slots = Some(1);
+    harness.config.settings.fetch_session_slots = 1;
     let mut send = |session_id, session_epoch, indexes: std::ops::Range<i32>| {
         let wanted = |partition| FetchPartition { partition, fetch_offset: 100, ..FetchPartition::default() };
         let partitions = indexes.map(wanted).collect();

@@ -4,6 +4,7 @@ use super::{Harness, applied_at, proposed};
 use crate::id::{Index, Term};
 use crate::kafka::ErrorCode;
 use crate::requests::{Action, Outcome, Requests, Waiter};
+use crate::work_limits::{WorkLimit, WorkLimits};
 
 #[test]
 fn produce_responds_when_its_batch_is_applied() {
@@ -71,6 +72,20 @@ fn batches_are_proposed_in_arrival_order_whichever_job_finishes_first() {
     });
     assert_eq!(actions.collect::<Vec<_>>(), [(0, "gzip"), (1, "gzip"), (2, "none")]);
     proposed(harness.produce(1, 3));
+}
+
+#[test]
+fn batch_that_waits_for_the_recompression_of_others_times_out() {
+    let mut harness = Harness::new();
+    let one_job = |limit: WorkLimit| if limit == WorkLimit::RecompressionJobs { 1 } else { limit.server() };
+    harness.config.settings.limits = WorkLimits::new(&one_job);
+    let (waiter, result) = recompressed(&mut harness, 0);
+    harness.connect(2);
+    harness.produce(1, 1).assert_empty();
+    // The request whose job runs is due first, and keeps waiting.
+    harness.advance(5_000).assert_empty();
+    assert_eq!(harness.advance(0).produced().0, ErrorCode::RequestTimedOut.code());
+    proposed(harness.resume(waiter, result));
 }
 
 #[test]

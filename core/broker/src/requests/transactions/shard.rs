@@ -31,14 +31,13 @@ use crate::requests::producer_ids::IdBlock;
 use crate::requests::{Action, Cx, Key, Kind, Outcome, Waiter};
 use crate::retention_settings;
 use crate::time::{Duration, Instant, Timestamp};
+use crate::work_limits::WorkLimit;
 
 /// How long an operation may be queued before it fails with CONCURRENT_TRANSACTIONS. Waiting for the previous
 /// transaction's markers is faster than a client's backoff (KAFKA-18654).
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that a new coordinator gives a transaction at least, so that its producer can find the coordinator.
 const FAILOVER_GRACE_MS: i64 = 1_000;
-/// The maximum number of expired ids that a shard starts to delete in one poll.
-const EXPIRIES_PER_POLL: usize = 16;
 const LIMIT_REACHED: &str = "rejected a transactional request: the coordinator has reached its limit on transactional \
                              ids, open transactions or memory. Reuse transactional ids, or lower \
                              transactional.id.expiration.ms.";
@@ -358,7 +357,7 @@ impl Shard {
         if since < image.retention.resumed_at {
             return;
         }
-        for id in table.idle_since(since).take(cx.config.settings.scaled(EXPIRIES_PER_POLL)) {
+        for id in cx.config.settings.limits.take(WorkLimit::ExpiriesPerPoll, table.idle_since(since)) {
             let task = table.get(id).map(|stored| Task::Expire(stored.version));
             self.active.entry(id.clone()).or_insert_with(|| Active { task, ..Active::default() });
             self.busy.insert(id.clone());

@@ -135,6 +135,7 @@ fn note(event: &Event) -> Option<Description> {
         }
         Event::Sometimes(coverage::DAMAGE_FOUND) => major("finds damaged files".to_owned()),
         Event::Sometimes(name) => Description::new(format!("reaches the situation {name}")),
+        Event::Committing(point) => Description::new(format!("is at the commit point `{point}`")),
         Event::Note(text) => major(format!("warns: {text}")),
         Event::Progress(text) => Description::new(format!("logs: {text}")),
         Event::NoRoom { needed, .. } => major(format!("cannot allocate {needed} bytes, because its disk is full")),

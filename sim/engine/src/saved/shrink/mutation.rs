@@ -6,13 +6,17 @@
 use tidelog_protocol::rng::Rng;
 
 use super::case::Case;
+use crate::report::tally::Pass;
 use crate::saved::failure;
+use crate::scenario::aim::{Aim, AimedFault, Mishap};
 use crate::scenario::plan::{Fault, Plan, TimedFault};
 use crate::scenario::shape::Shape;
 use crate::scenario::{Feature, SECOND, Scenario};
 
 /// A shortened run keeps at least this much of its fault phase, in which the cluster forms and its clients start.
 const CHAOS_MIN: u64 = 4 * SECOND;
+/// How long the traffic stays stopped. That outlasts retention, and the erasure of what it removes.
+const QUIET_TIME: u64 = 20 * SECOND;
 /// The most features that a mutation puts into the focus of one run.
 const FOCUS_MAX: usize = 4;
 
@@ -28,6 +32,31 @@ impl Case {
             _ => None,
         };
         mutated.filter(|it| failure::can_run(&it.scenario, &it.plan)).unwrap_or_else(|| self.reseeded(rng))
+    }
+
+    /// Whether the run is worth repeating with a fault at a commit point: it is short, and has faults but no such one.
+    pub fn can_be_aimed(&self) -> bool {
+        self.scenario.is_focused() && !self.scenario.variations.calm && self.scenario.variations.aim.is_none()
+    }
+
+    /// Returns the repetitions of this run with a fault at one of its passes: one for each operation in flight, one with
+    /// a crash, and one in which the traffic stops.
+    pub fn repetitions(&self, pass: Pass, rng: &mut Rng) -> Vec<Self> {
+        let mishap = |position| AimedFault::Operation(position, Mishap::ALL[rng.below(3) as usize]);
+        let faults = (0..pass.operations).map(mishap).chain([AimedFault::Crash, AimedFault::Quiet]);
+        let cases = faults.map(|fault| self.with_aim(pass, fault));
+        cases.filter(|case| failure::can_run(&case.scenario, &case.plan)).collect()
+    }
+
+    fn with_aim(&self, Pass { point, nth, at, .. }: Pass, fault: AimedFault) -> Self {
+        let mut case = self.clone();
+        case.scenario.variations.aim = Some(Aim { point, nth, fault });
+        if fault == AimedFault::Quiet {
+            // Later faults and traffic would do the work that a broker has forgotten.
+            case.plan.faults.retain(|timed| timed.at < at || matches!(timed.fault, Fault::Version { .. }));
+            case.scenario.chaos = case.scenario.chaos.max(at + QUIET_TIME);
+        }
+        case
     }
 
     fn planned(scenario: Scenario) -> Self {
@@ -90,6 +119,7 @@ impl Case {
         let Scenario { weather, variations, sizes, .. } = &mut case.scenario;
         *weather = other.weather;
         variations.perturbations = other.variations.perturbations;
+        variations.low_limits = other.variations.low_limits;
         sizes.tail = other.sizes.tail;
         sizes.checkpoint = other.sizes.checkpoint;
         sizes.segment_write = other.sizes.segment_write;

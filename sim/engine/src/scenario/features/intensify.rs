@@ -35,7 +35,6 @@ pub(super) fn consumer_protocol(scenario: &mut Scenario, rng: &mut Rng) {
         scenario.groups.iter_mut().for_each(|group| group.strays = 0);
     }
     scenario.groups.iter_mut().for_each(|group| group.members = group.members.max(2));
-    // With such small slices, a job computes the assignments.
     if rng.per_mille(400) {
         scenario.variations.slice_units = NonZeroU8::new(8);
     }

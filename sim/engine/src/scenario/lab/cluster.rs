@@ -125,7 +125,6 @@ impl Cluster {
         config.number("journal.bulk.min.batch.bytes", bulk_bytes, 0, INT_MAX)?;
         let busy_bytes = settings.bulk_busy_batch_bytes_min.insert(Settings::BULK_BUSY_BATCH_BYTES_MIN);
         config.number("journal.bulk.min.busy.batch.bytes", busy_bytes, 0, INT_MAX)?;
-        settings.defers_commit_notices = true;
         self.auto_create = config.or("auto.create.topics.enable", true, values::flag)?;
         config.number("num.partitions", &mut settings.defaults.partitions, 1, PARTITIONS_MAX.into())?;
         config.number("default.replication.factor", &mut settings.defaults.replication_factor, 1, i16::MAX.into())?;

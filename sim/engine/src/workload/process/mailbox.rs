@@ -15,6 +15,7 @@ use tidelog_protocol::time::Now;
 
 use super::CallResult;
 use super::connections::Network;
+use crate::aiming::Aiming;
 use crate::disturbances::Disturbances;
 use crate::workload::history::Recorder;
 use crate::workload::program::WorkloadContext;
@@ -152,6 +153,7 @@ pub(super) struct Loan {
     pub(super) recorder: Recorder,
     pub(super) shared: SharedState,
     disturbances: Disturbances,
+    aiming: Aiming,
     user: Option<&'static str>,
     faults_end: u64,
 }
@@ -162,6 +164,7 @@ impl Loan {
         swap(&mut self.recorder, cx.recorder);
         swap(&mut self.shared, cx.shared);
         swap(&mut self.disturbances, cx.disturbances);
+        swap(&mut self.aiming, cx.aiming);
         self.user = cx.user;
         self.faults_end = cx.faults_end;
     }
@@ -174,6 +177,7 @@ impl Loan {
             shared: &mut self.shared,
             user: self.user,
             disturbances: &mut self.disturbances,
+            aiming: &mut self.aiming,
             faults_end: self.faults_end,
             calls: Vec::new(),
             net_effects: Vec::new(),

@@ -1,12 +1,14 @@
 //! Checks how a broker reacts to failed writes, lost peers and damaged files.
 
 use tidelog_broker::coverage;
+use tidelog_broker::event::Event;
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
 use tidelog_protocol::id::{FileId, NodeId};
 
 use super::audit::report_restless_journal;
 use crate::oracle::Oracles;
 use crate::report::invariants;
+use crate::world::Phase;
 use crate::world::machines::Machines;
 use crate::world::runtime::Runtime;
 
@@ -182,4 +184,33 @@ pub(crate) fn check_second_cluster(rt: &Runtime, machines: &Machines, oracles: &
         .fact(machines.start_fact(broker_index))
         .fact(Fact::broker(rt.now, node, "bootstraps a cluster"));
     oracles.findings.invariant("second-cluster", node, message, details);
+}
+
+/// Checks that no broker logs a warning in a calm run, until a liveness check disturbs the cluster.
+pub(crate) fn check_calm(rt: &Runtime, oracles: &mut Oracles, broker_index: u32, event: &Event) {
+    let warning = match event {
+        Event::Note(text) | Event::DeadLetterWarning { message: text, .. } => text,
+        Event::NoRoom { .. } => "the disk is full",
+        _ => return,
+    };
+    if !rt.scenario.variations.calm
+        || !matches!(rt.phase, Phase::Faults | Phase::Settling { .. })
+        || !rt.tally.faults.is_empty()
+    {
+        return;
+    }
+    let node = NodeId(broker_index + 1);
+    // These report what a user has done: the operator has removed the node, or a producer has missed its own timeout.
+    if warning == tidelog_broker::membership::removal_message(node) || warning.ends_with("transaction.timeout.ms") {
+        return;
+    }
+    let details = Details::new("no warning without a fault", warning)
+        .about([Subject::Broker(node)])
+        .fact(Fact::broker(rt.now, node, format!("warns: {warning}")));
+    oracles.findings.invariant(
+        "needless-warning",
+        node,
+        format!("Broker {node} warned without a fault: {warning}"),
+        details,
+    );
 }

@@ -206,7 +206,7 @@ pub(crate) fn empty_disk(
     machines[broker_index].wipe();
     // The manual requires the address that the cluster knows.
     let node = NodeId(broker_index + 1);
-    let known = network.transport.as_ref().and_then(|links| links.registered(node));
+    let known = network.transport.registered(node);
     let address = &mut machines[broker_index].config.settings.membership.peer_address;
     *address = known.or(address.take());
     oracles.notify(rt.now, node, |oracle, cx| oracle.on_wipe(cx));

@@ -55,7 +55,8 @@ impl Cluster {
             };
             state.turns += u64::from(!finishes);
             let turn = ClientTurn { client, nth: state.turns };
-            let takes_turn = finishes || self.clients.turns.is_empty() || self.clients.turns.contains(&turn);
+            let has_turn = self.clients.turns.is_empty() || self.clients.turns.contains(&turn);
+            let takes_turn = finishes || (has_turn && !self.rt.aiming.is_quiet);
             refresh_model_view(&self.rt, &self.machines, &mut self.clients, client);
             self.run_program(client, |program, cx| match program.pause().filter(|_| !takes_turn) {
                 Some(pause) => cx.wake = Some(cx.now + pause),
@@ -83,6 +84,7 @@ impl Cluster {
             user: state.user,
             faults_end: rt.scenario.chaos,
             disturbances: &mut rt.disturbances,
+            aiming: &mut rt.aiming,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,

@@ -3,6 +3,7 @@
 pub(super) mod acquisitions;
 pub(super) mod bit_flips;
 mod bulk_damage;
+pub(super) mod commit_points;
 pub(super) mod damage;
 pub(super) mod disks;
 mod diverged_store;

@@ -96,7 +96,7 @@ impl ScalingRun {
     pub(crate) fn poll(&mut self, cluster: &mut Cluster) {
         let Cluster { rt, machines, network, clients, oracles } = cluster;
         let starts = self.due_starts(rt, machines, network, oracles);
-        network.transport.iter_mut().for_each(|links| links.addresses.observe(&machines.hosts));
+        network.transport.addresses.observe(&machines.hosts);
         self.observe(machines, network, clients);
         if rt.phase == Phase::Faults && clients.shared.scaling.view.is_some() {
             self.inject_faults(cluster);
@@ -251,10 +251,7 @@ impl ScalingRun {
             rt.add_lasting_fault(broker_index, text, 2 * down);
         } else if self.is_due(self.spec.address_changes) {
             let hosts = &machines.hosts;
-            network
-                .transport
-                .iter_mut()
-                .for_each(|links| links.addresses.on_move(&hosts[broker_index as usize], hosts));
+            network.transport.addresses.on_move(&hosts[broker_index as usize], hosts);
             rt.tally.fault("address_change");
             let text = format!("fault: broker {} restarts with another peer address", broker_index + 1);
             rt.add_lasting_fault(broker_index, text, down);
@@ -322,7 +319,7 @@ fn has_running_member(machines: &Machines) -> bool {
 /// Returns the broker indexes of the running nodes that cannot join with their flags: every member that such a node
 /// sends `Join` to has moved, and no member dials it. The manual tells the operator to update its `--join`.
 fn stranded_newcomers(machines: &Machines, network: &Network) -> Vec<u32> {
-    let Some(links) = &network.transport else { return Vec::new() };
+    let links = &network.transport;
     let Some(image) = newest_image(&machines.hosts) else { return Vec::new() };
     let is_stranded = |host: &&Host| {
         // The members dial each node that the metadata lists, so that node must find them without help.
@@ -340,7 +337,7 @@ fn stranded_newcomers(machines: &Machines, network: &Network) -> Vec<u32> {
 
 /// Describes a node whose table of peers lacks the address of another.
 fn wrong_address(machines: &Machines, network: &Network) -> Option<String> {
-    let links = network.transport.as_ref()?;
+    let links = &network.transport;
     let members = || machines.hosts.iter().filter(|host| !host.lost);
     members().find_map(|host| {
         let node = host.config.node;

@@ -23,6 +23,7 @@ use crate::oracle::{Oracles, StoreChange};
 use crate::random::streams;
 use crate::report::objects::{ObjectName, describe_command, describe_object};
 use crate::report::trace;
+use crate::scenario::aim::Mishap;
 use crate::scenario::{SECOND, Scenario, TieringSpec};
 use crate::workload::backup_store::SharedBackups;
 use crate::workload::write_probe;
@@ -64,6 +65,8 @@ struct Request {
     command: StoreCommand,
     is_for_own_store: bool,
     is_held: bool,
+    /// Whether an object is gone from the folder that it lists.
+    loses_object: bool,
 }
 
 /// The store that one broker has while its mount has failed.
@@ -171,8 +174,41 @@ impl Store {
         }
         self.last_number += 1;
         let waiter = (!fails).then_some((incarnation, op));
-        self.requests.insert(self.last_number, Request { broker_index, waiter, command, is_for_own_store, is_held });
+        self.requests.insert(
+            self.last_number,
+            Request { broker_index, waiter, command, is_for_own_store, is_held, loses_object: false },
+        );
         rt.queue.push(arrival, SimEvent::Store(StoreEvent::Arrive(self.last_number)));
+    }
+
+    /// Whether a broker waits for the response to a request that has not reached the store.
+    pub(crate) fn is_awaited_by(&self, number: u64, broker_index: u32) -> bool {
+        self.requests
+            .get(&number)
+            .is_some_and(|it| it.broker_index == broker_index && it.waiter.is_some() && !it.is_held)
+    }
+
+    /// Injects a fault into such a request, whose arrival is in `slot` of the queue. Returns a clause that describes it.
+    pub(crate) fn hit(&mut self, rt: &mut Runtime, (number, slot): (u64, usize), mishap: Mishap, lasts: u64) -> String {
+        let request = self.requests.get_mut(&number).expect("the request is in flight");
+        let broker_index = request.broker_index;
+        let text = format!("its request to {} {}", describe_command(&request.command), mishap.verb());
+        if mishap == Mishap::IsLost && matches!(request.command, StoreCommand::List { .. }) {
+            request.loses_object = true;
+            return format!("an object may be gone before its request to {}", describe_command(&request.command));
+        }
+        if mishap != Mishap::Hangs
+            && let Some((incarnation, op)) = request.waiter.take()
+        {
+            rt.disturbances.add(Disturbance::StoreFailure(NodeId(broker_index + 1)), rt.now);
+            let result = Box::new(Err(StoreError::Failed("the connection was reset".to_owned())));
+            rt.queue.push(rt.now, SimEvent::Store(StoreEvent::Respond { broker_index, incarnation, op, result }));
+        }
+        match mishap {
+            Mishap::IsLost => _ = self.requests.remove(&number),
+            Mishap::Fails | Mishap::Hangs => rt.queue.reschedule(slot, rt.now + lasts),
+        }
+        text
     }
 
     /// Releases the held requests soon, so that they meet those of a new leader.
@@ -209,7 +245,7 @@ impl Store {
     }
 
     fn serve(&mut self, rt: &mut Runtime, machines: &mut Machines, oracles: &mut Oracles, request: Request) {
-        let Request { broker_index, waiter, command, is_for_own_store, .. } = request;
+        let Request { broker_index, waiter, command, is_for_own_store, loses_object, .. } = request;
         let node = NodeId(broker_index + 1);
         let page_len = self.rng.between(self.spec.page_len / 3, self.spec.page_len) as usize;
         let mut result = if is_for_own_store {
@@ -233,7 +269,7 @@ impl Store {
             rt.disturbances.add(Disturbance::StoreFailure(node), rt.now);
             Err(StoreError::Failed("the stored object differs from the upload".to_owned()))
         } else {
-            self.before_shared_command(rt, oracles, &machines[broker_index], &command);
+            self.before_shared_command(rt, oracles, &machines[broker_index], &command, loses_object);
             self.shared.execute(&command, page_len)
         };
         let is_awaited = waiter.is_some_and(|(incarnation, _)| machines[broker_index].alive(incarnation).is_some());
@@ -262,7 +298,14 @@ impl Store {
     }
 
     /// Reports a command's change to the oracles and the timeline, and lets others change the store first.
-    fn before_shared_command(&mut self, rt: &mut Runtime, oracles: &mut Oracles, host: &Host, command: &StoreCommand) {
+    fn before_shared_command(
+        &mut self,
+        rt: &mut Runtime,
+        oracles: &mut Oracles,
+        host: &Host,
+        command: &StoreCommand,
+        loses_object: bool,
+    ) {
         let broker_index = host.index;
         let node = NodeId(broker_index + 1);
         let kind = |name: &str| ObjectName::parse(name).map(|parsed| parsed.object.kind);
@@ -291,7 +334,8 @@ impl Store {
             }
             // Only a verification or an audit lists the folder of a segment.
             StoreCommand::List { prefix, .. } if kind(&format!("{prefix}start")).is_some() => {
-                self.maybe_lose_object(rt, oracles, host, prefix);
+                let odds = if loses_object { 1_000 } else { self.spec.lifecycle_deletions };
+                self.maybe_lose_object(rt, oracles, host, prefix, odds);
             }
             _ => {}
         }
@@ -305,7 +349,7 @@ impl Store {
     }
 
     /// Deletes or damages an object of a segment, at the last moment at which the leader must notice it.
-    fn maybe_lose_object(&mut self, rt: &mut Runtime, oracles: &mut Oracles, host: &Host, folder: &str) {
+    fn maybe_lose_object(&mut self, rt: &mut Runtime, oracles: &mut Oracles, host: &Host, folder: &str, odds: u64) {
         if !self.verified.insert(folder.to_owned()) {
             return;
         }
@@ -316,7 +360,7 @@ impl Store {
         let health = host.process.as_ref().map(|process| process.broker.inspect().store_health());
         let may_rot = health == Some(StoreHealth::Usable) && self.spec.rotten_objects > 0;
         let mut bytes = self.shared.objects[name].to_vec();
-        let text = if self.hits(rt, "lifecycle_deletion", self.spec.lifecycle_deletions) {
+        let text = if self.hits(rt, "lifecycle_deletion", odds) {
             self.shared.objects.remove(name);
             format!("fault: a lifecycle rule deletes {}", describe_object(name))
         } else if may_rot && !bytes.is_empty() && self.hits(rt, "rotten_object", self.spec.rotten_objects) {

@@ -35,16 +35,15 @@ use super::cluster::brokers::end_all_faults;
 use super::faults::nemesis::Nemesis;
 use super::machines::Machines;
 use super::network::Network;
-use super::network::transport::Transport;
 use super::runtime::Runtime;
 use super::{Options, Phase, SimEvent, World};
 use crate::oracle::Oracles;
 use crate::policy::Policies;
 use crate::random::streams;
+use crate::scenario::SECOND;
 use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::faults::Action;
 use crate::scenario::plan::Plan;
-use crate::scenario::{SECOND, Scenario};
 use crate::workload;
 use application::Application;
 use bad_records::BadRecords;
@@ -354,7 +353,7 @@ impl World {
         disable_unsuitable_rules(&mut world.cluster.oracles, spec);
         let cluster = &spec.cluster;
         world.cluster.network.net.set_latencies(cluster.network_latency, cluster.client_latency);
-        limit_bandwidth(&mut world.cluster.network, &world.cluster.rt.scenario, spec);
+        limit_bandwidth(&mut world.cluster.network, spec);
         world.cluster.rt.digest.word(seed);
         for host in &mut world.cluster.machines.hosts {
             host.config.settings = broker_settings(spec, seed);
@@ -408,15 +407,12 @@ fn broker_settings(spec: &LabSpec, seed: u64) -> broker::Settings {
     settings
 }
 
-fn limit_bandwidth(network: &mut Network, scenario: &Scenario, spec: &LabSpec) {
-    let Network { net, transport, .. } = network;
-    let bandwidth = &mut net.bandwidth;
+fn limit_bandwidth(network: &mut Network, spec: &LabSpec) {
+    let bandwidth = &mut network.net.bandwidth;
     bandwidth.host_rate = spec.cluster.bandwidth;
     bandwidth.buffer = spec.cluster.network_buffer;
     bandwidth.rack_rates.clone_from(&spec.racks.bandwidths);
     bandwidth.racks.extend(spec.racks.brokers.iter().map(|(id, rack)| (id - 1, *rack)));
-    let is_limited = bandwidth.host_rate.is_some() || !bandwidth.rack_rates.is_empty();
-    *transport = is_limited.then(|| Box::new(Transport::new(scenario)));
 }
 
 fn disable_unsuitable_rules(oracles: &mut Oracles, spec: &LabSpec) {

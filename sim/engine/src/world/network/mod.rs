@@ -48,8 +48,7 @@ pub(crate) struct Network {
     pub(super) client_rngs: Vec<Rng>,
     last_fault: u64,
     pub(super) lost_rng: Rng,
-    /// `None` if every envelope leaves at once.
-    pub(super) transport: Option<Box<Transport>>,
+    pub(super) transport: Transport,
     pub(super) sent: Sent,
     pub(super) delayed: DelayedMessages,
     withheld: Vec<withheld::Withheld>,
@@ -131,7 +130,7 @@ impl Network {
             client_rngs: Vec::new(),
             last_fault: 0,
             lost_rng: Rng::stream(scenario.seed, &[streams::PEER_LOSS]),
-            transport: scenario.has_transport().then(|| Box::new(Transport::new(scenario))),
+            transport: Transport::new(scenario),
             sent: Sent::default(),
             delayed: DelayedMessages::new(scenario.seed, scenario.held),
             withheld: Vec::new(),
@@ -182,7 +181,7 @@ impl Network {
         self.last_fault
     }
 
-    /// Runs `work` on the brokers' links, if they have any.
+    /// Runs `work` on the brokers' links.
     pub(super) fn with_transport(
         &mut self,
         rt: &mut Runtime,
@@ -190,17 +189,7 @@ impl Network {
         work: impl FnOnce(&mut Transport, &mut Cx<'_>),
     ) {
         let Self { net, delayed, sent, transport, .. } = self;
-        if let Some(transport) = transport {
-            work(transport, &mut Cx { rt, hosts: &machines.hosts, carrier: Carrier { net, delayed, sent } });
-        }
-    }
-
-    /// Sends an envelope that a step emits at the time `at`.
-    pub(super) fn send(&mut self, rt: &mut Runtime, machines: &Machines, at: u64, envelope: Envelope) {
-        if self.transport.is_some() {
-            return self.with_transport(rt, machines, |transport, cx| transport.send(cx, at, envelope));
-        }
-        Carrier { net: &mut self.net, delayed: &mut self.delayed, sent: &mut self.sent }.carry(rt, at, envelope);
+        work(transport, &mut Cx { rt, hosts: &machines.hosts, carrier: Carrier { net, delayed, sent } });
     }
 
     /// Notifies a broker that a peer's connections have closed. The peer may have restarted by now.

@@ -16,11 +16,10 @@ use crate::peer_protocol::{ShareBody, ShareMessage};
 use crate::requests::Cx;
 use crate::requests::resend::Resend;
 use crate::time::{Duration, Instant};
+use crate::work_limits::WorkLimit;
 
 /// How long an intent waits after its partition had too many share groups.
 const FULL_PARTITION_PAUSE: Duration = Duration::from_secs(5);
-/// The most requests that one group sends in a step. The others follow on the next ticks.
-const REQUESTS_PER_STEP: usize = 1_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
@@ -92,9 +91,9 @@ impl Deliveries {
     /// Sends the requests that are due.
     pub(in crate::requests::groups) fn send(&mut self, cx: &mut Cx<'_>, coordinator: RaftGroupId, group: &str) {
         let Some(image) = cx.view.image() else { return };
-        let limit = cx.actions.len() + cx.config.settings.scaled(REQUESTS_PER_STEP);
+        let earlier = cx.actions.len();
         for ((topic, index), Delivery { change, epoch, stage, resend, .. }) in &mut self.partitions {
-            if cx.actions.len() >= limit {
+            if cx.config.settings.limits.is_reached(WorkLimit::ShareRequests, cx.actions.len() - earlier) {
                 return;
             }
             let info = image.topic(*topic).and_then(|topic| topic.partitions.get(index.unsigned_abs() as usize));

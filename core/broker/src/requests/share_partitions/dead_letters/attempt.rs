@@ -6,11 +6,13 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::commit_point::CommitPoint;
 use crate::compute::dead_letters::{DeadLetterJob, DeadLetterJobOutput, Draft, FailedRecords};
 use crate::compute::{Job, Output};
 use crate::controller::configs::{DEAD_LETTER_ENABLE, TopicConfig};
 use crate::controller::dead_letters::{self, Unusable};
 use crate::controller::group_configs::DEAD_LETTER_COPY;
+use crate::event::Event;
 use crate::id::{Offset, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
@@ -20,9 +22,7 @@ use crate::peer_protocol::{CallId, CoordinatorBody, CoordinatorMessage};
 use crate::requests::pending::Wait;
 use crate::requests::share_partitions::writer::new_waiter;
 use crate::requests::{Action, Cx, Kind, Miss, Outcome, Waiter, metadata};
-
-/// The size of a read, and of a batch of dead letters, unless the first record needs more.
-const BATCH_BYTES: usize = 256 * 1024;
+use crate::work_limits::WorkLimit;
 
 /// Why an attempt has ended without writing its letters.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -139,7 +139,7 @@ impl Attempt {
             failed: letters.iter().map(failed_records).collect(),
             source: config.copies_records.then(Vec::new),
             timestamp: cx.now.wall,
-            bytes_wanted: cx.config.settings.scaled(BATCH_BYTES),
+            bytes_wanted: cx.config.settings.limits.get(WorkLimit::DeadLetterBatchBytes),
             bytes_max: bytes_max.min(topic_max).min(ENVELOPE_PAYLOAD_BYTES_MAX),
         });
         if !config.copies_records || is_deleted {
@@ -176,6 +176,8 @@ impl Attempt {
                 let DeadLetterJobOutput { batch, end, incomplete } = output;
                 truncate(&mut letters, end);
                 let bytes = batch.len();
+                cx.config.settings.limits.is_reached(WorkLimit::DeadLetterBatchBytes, bytes);
+                cx.out.event(Event::Committing(CommitPoint::DeadLetters));
                 let call = send(cx, source, target, batch)?;
                 return Ok(Progress::Sent(Sent { call, bytes, letters, incomplete }));
             }

@@ -25,14 +25,11 @@ use crate::peer_protocol::CallId;
 use crate::requests::pending::Wait;
 use crate::requests::{Cx, Outcome, Waiter};
 use crate::time::{Duration, Instant};
+use crate::work_limits::WorkLimit;
 use attempt::{Attempt, Letters, Obstacle, Progress, Sent};
 
 /// The maximum number of attempts that read or build at the same time.
 const PREPARING_MAX: usize = 4;
-/// The size of the batches without a response above which no further attempt starts.
-const SENT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The maximum number of ranges of records in one attempt.
-const RANGES_MAX: usize = 1_024;
 /// The delay before the next attempt doubles from one tick to this many.
 const BACKOFF_TICKS_MAX: u64 = 32;
 /// The wait for a response starts at two election timeouts, and doubles with this many failures in a row.
@@ -86,7 +83,9 @@ impl DeadLetters {
         (leaders, requests): (&mut Leaders, &mut PendingRequests),
         metrics: &mut SharePartitionMetrics,
     ) -> bool {
-        if self.preparing.len() >= PREPARING_MAX || self.sent_bytes >= SENT_BYTES_MAX {
+        if self.preparing.len() >= PREPARING_MAX
+            || cx.config.settings.limits.is_reached(WorkLimit::DeadLetterSentBytes, self.sent_bytes)
+        {
             return false;
         }
         let Some(id) = self.ready.pop_front() else { return false };
@@ -219,7 +218,7 @@ fn unwritten(cx: &Cx<'_>, writer: &Writer, group: &str) -> Option<Letters> {
     let letters = applied
         .letters(OffsetRange::new(Offset(0), applied.end()))
         .flat_map(|(range, failure)| projected.letters(range).filter(move |(_, pending)| *pending == failure));
-    Some(letters.take(RANGES_MAX).collect())
+    Some(cx.config.settings.limits.take(WorkLimit::DeadLetterRanges, letters).collect())
 }
 
 fn count(letters: &Letters) -> u64 {

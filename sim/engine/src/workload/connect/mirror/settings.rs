@@ -104,7 +104,7 @@ impl Setup {
             fixed.extend(self.spec.exactly_once.then_some("exactly.once.support=required"));
         } else {
             fixed.extend([
-                "groups=mirrored,group-.*",
+                "groups=mirrored.*,group-.*",
                 "refresh.groups.interval.seconds=2",
                 "emit.checkpoints.interval.seconds=1",
                 "sync.group.offsets.enabled=true",

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Buf;
 use tidelog_client::{Config, Consumed, Operation, Outcome};
 use tidelog_properties::transactions::Partition;
-use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_properties::{DetailedViolation, Details, Stamp, Subject};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::rng::Rng;
 
@@ -26,6 +26,9 @@ use crate::workload::topic_names::{MIRRORED_TOPIC, is_compacted};
 const PROGRESS_TIMEOUT: u64 = 15 * SECOND;
 /// The pause between two rounds, in microseconds.
 const PAUSE: u64 = SECOND / 2;
+const FAILED_OVER_GROUP: &str = "mirrored-failed-over";
+/// An offset that is above every translation.
+const FAILED_OVER_OFFSET: i64 = 500_000;
 
 /// For each partition of a copy: source offsets, each with its translation.
 type Translations = BTreeMap<Partition, BTreeSet<(i64, i64)>>;
@@ -39,6 +42,8 @@ pub(super) fn workload(scenario: &Scenario, spec: MirrorSpec, (config, rng): (Co
         committed: BTreeMap::new(),
         synced: Translations::new(),
         progress: None,
+        keeps_offsets: scenario.groups.iter().all(|group| group.kept == 0),
+        failed_over: None,
     };
     Workload::new("mirror verifier", LogReader::configure(config), verifier, Verifier::run)
         .awaiting_user(Some(MIRROR_USER))
@@ -63,6 +68,10 @@ struct Verifier {
     synced: Translations,
     /// The number of records in the copies, and since when they have had it.
     progress: Option<(usize, u64)>,
+    /// Whether the offsets of a group without members outlast the run.
+    keeps_offsets: bool,
+    /// When the group that has failed over has committed on the copy.
+    failed_over: Option<Stamp>,
 }
 
 /// Decodes a checkpoint into the partition of the copy, the source offset and its translation.
@@ -123,6 +132,7 @@ impl Verifier {
             let origin = self.committed.get(&index).copied().unwrap_or(0);
             self.synced.entry((topic, index)).or_default().insert((origin, translated.0));
         }
+        self.check_failed_over_group(process).await?;
         if !is_final {
             return None;
         }
@@ -134,6 +144,47 @@ impl Verifier {
             pause_between_calls(process).await?;
         }
         Some(reader.logs)
+    }
+
+    /// Keeps a group on the copy ahead of its offset in the source, as after a failover. The mirror must leave it there.
+    ///
+    /// The group commits on the copy first. Otherwise the mirror could have read its offset just before that commit.
+    async fn check_failed_over_group(&mut self, process: &Process) -> Option<()> {
+        let copy = copy_of(MIRRORED_TOPIC);
+        if !self.keeps_offsets || !self.synced.contains_key(&(copy.clone(), 0)) {
+            return Some(());
+        }
+        let commit = |topic: &str, offset| {
+            let positions = vec![(topic.to_owned(), 0, Offset(offset))];
+            Operation::SetGroupPositions { group: FAILED_OVER_GROUP.to_owned(), positions }
+        };
+        let failed_over = match self.failed_over {
+            Some(stamp) => stamp,
+            None => {
+                process.call(commit(&copy, FAILED_OVER_OFFSET)).await.ok()?;
+                *self.failed_over.insert(process.with(|cx| cx.recorder.stamp()))
+            }
+        };
+        process.call(commit(MIRRORED_TOPIC, self.committed.get(&0).copied().unwrap_or(0))).await.ok()?;
+        let outcome = process.call(Operation::GroupPositions { group: FAILED_OVER_GROUP.to_owned() }).await.ok()?;
+        let Outcome::Positions { positions } = outcome else {
+            panic!("unexpected outcome for a fetch of offsets: {outcome:?}")
+        };
+        let Some((.., Offset(offset))) = positions.into_iter().find(|(topic, index, _)| *topic == copy && *index == 0)
+        else {
+            return Some(());
+        };
+        if offset < FAILED_OVER_OFFSET {
+            let message = format!("The mirror moved group {FAILED_OVER_GROUP} back to offset {offset} of {copy}-0.");
+            process.with(|cx| {
+                let details = Details::new(format!("offset {FAILED_OVER_OFFSET}"), format!("offset {offset}"))
+                    .about([Subject::ConsumerGroup(FAILED_OVER_GROUP.to_owned()), Subject::Connect])
+                    .fact(failed_over.fact(format!("The group commits offset {FAILED_OVER_OFFSET} on the copy")))
+                    .fact(cx.recorder.stamp().fact(format!("A client reads offset {offset}")));
+                cx.recorder.report(DetailedViolation::new("mirror-rewound", message, details));
+            });
+        }
+        Some(())
     }
 
     fn commit(&mut self, ends: &BTreeMap<i32, i64>, is_final: bool) -> Operation {

@@ -307,7 +307,7 @@ impl LastingCheck {
                 LastingFaultKind::FullLink => network.net.bandwidth.host_rate = Some(FULL_LINK_RATE),
                 LastingFaultKind::SlowNames => {
                     let delay = rt.election_timeouts(SLOW_LOOKUP_ELECTIONS);
-                    network.transport.iter_mut().for_each(|links| links.slow_names = Some((broker_index, delay)));
+                    network.transport.slow_names = Some((broker_index, delay));
                     let incarnation = end_process(rt, machines, network, oracles, broker_index, false);
                     boot(rt, machines, network, oracles, broker_index, incarnation);
                 }
@@ -361,7 +361,7 @@ impl LastingCheck {
                 _ if kind.is_of_network() => {
                     network.end_fault(self.fault);
                     network.net.bandwidth.host_rate = None;
-                    network.transport.iter_mut().for_each(|links| links.slow_names = None);
+                    network.transport.slow_names = None;
                     rt.disturbances.end(Disturbance::Network, rt.now);
                 }
                 LastingFaultKind::Pause => {
