@@ -65,7 +65,8 @@ fn what_does_not_fit_into_a_commit_is_refused_and_the_rest_counts() {
 
 #[test]
 fn a_group_with_more_positions_than_fit_into_an_entry_is_deleted_whole() {
-    let (group, count) = ("g".repeat(GROUP_NAME_BYTES_MAX), WorkLimit::GroupEntryBytes.server() / GROUP_NAME_BYTES_MAX);
+    let group = "g".repeat(GROUP_NAME_BYTES_MAX);
+    let count = WorkLimit::GroupEntryBytes.server() / GROUP_NAME_BYTES_MAX;
     let mut cluster = coordinator(count as i32);
     assert_eq!(commit(&mut cluster, &group, 0..count as i32, 0), vec![ErrorCode::None; count]);
     assert_eq!(positions(&mut cluster, &group), count);

@@ -41,10 +41,10 @@ proptest! {
     fn answers(seed: u64) {
         for (api_key, version) in every_version() {
             let answer = Response::to(&header(api_key, version), draw_response(api_key, &mut Drawer::new(seed, version)));
-            let back = decode_response(frame(&answer.encode()), api_key, version).expect("our own answer");
             if is_refusal(&answer) {
                 continue; // It would be read in version 0; `codec_advertises.rs` has the true ones.
             }
+            let back = decode_response(frame(&answer.encode()), api_key, version).expect("our own answer");
             prop_assert_eq!(&back, &answer);
         }
     }

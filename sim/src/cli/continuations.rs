@@ -16,7 +16,7 @@ const EXTRA_STEPS: u64 = 1_000;
 const BRIEF_STEPS: u64 = 800_000;
 /// The usual number of steps from which a run is continued.
 const SAMPLES: u64 = 14;
-/// With fewer continuations from each step, a rise cannot be told from chance. More would add little.
+/// With fewer continuations from each step, a rise may be chance. More would add little.
 const RUNS_MIN: u64 = 4;
 const RUNS_MAX: u64 = 12;
 
