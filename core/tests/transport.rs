@@ -6,11 +6,11 @@ use bytes::Bytes;
 use tidelog_broker::membership::PeerAddress;
 use tidelog_broker::peer_links::{Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
 use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
-use tidelog_broker::work_limits::WorkLimits;
 use tidelog_protocol::backoff::Backoff;
 use tidelog_protocol::id::{Index, RaftGroupId, ReplicaId};
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_protocol::work_limits::WorkLimits;
 
 const MB: usize = 1 << 20;
 

@@ -169,7 +169,8 @@ impl ShareGroups {
                 for (partition, offset, kind) in request.acknowledgements.iter().filter(|it| succeeded.contains(&it.0))
                 {
                     let state = group.partitions.entry(*partition).or_default();
-                    if self.logs.get(partition).is_none_or(|log| log.start <= *offset) && !group.is_unchecked {
+                    let log_start = self.logs.get(partition).map_or(0, |log| log.start);
+                    if log_start <= *offset && !group.is_unchecked {
                         let result =
                             state.check_holder(*offset, &request.member, [requested, self.now], &group.session_ends);
                         result
@@ -177,7 +178,7 @@ impl ShareGroups {
                             .into_iter()
                             .for_each(|it| it.report(&request.group, *partition, &mut self.violations));
                     }
-                    state.acknowledged((*offset, *kind), (key, &request.member), [requested, self.now]);
+                    state.acknowledged((*offset, *kind), (key, &request.member), [requested, self.now], log_start);
                     self.situations.extend(requests::situation(*kind));
                 }
                 if let ResponseBody::ShareFetch(response) = body {

@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use super::api::{Config, Effect, RetriableError, TransactionProtocol};
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
-use super::limits;
 use super::metadata::{BrokerRotation, Metadata};
 use super::producer::{Completion, Hold, Identity, Producer, Ready, TopicPartition};
 use super::settle::Reply;
@@ -21,6 +20,7 @@ use tidelog_protocol::kafka::messages::{
 use tidelog_protocol::kafka::{ErrorCode, Records, ResponseBody};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 #[derive(Debug)]
 struct InFlightRequest {
@@ -32,6 +32,7 @@ struct InFlightRequest {
 pub(super) struct Delivery {
     producer: Producer,
     acks: i16,
+    limits: WorkLimits,
     timeout_ms: i32,
     retry_backoff: Duration,
     requests: BTreeMap<u64, InFlightRequest>,
@@ -56,6 +57,7 @@ impl Delivery {
         Self {
             producer: Producer::new(config),
             acks: config.acks,
+            limits: config.limits.clone(),
             timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX).max(1),
             retry_backoff: config.retry_backoff,
             requests: BTreeMap::new(),
@@ -139,7 +141,10 @@ impl Delivery {
         for tp in tps {
             match self.producer.next(now, tp, leader, self.identity, budget) {
                 Ok(ready) => {
-                    budget = budget.min(limits::PRODUCE_BYTES_MAX).saturating_sub(ready.bytes.len());
+                    budget = budget.min(self.limits.get(WorkLimit::ProduceBytes)).saturating_sub(ready.bytes.len());
+                    if budget == 0 {
+                        self.limits.note_reached(WorkLimit::ProduceBytes);
+                    }
                     batches.push(ready);
                 }
                 Err(Hold::Identity(generation)) => self.identity_wanted = self.identity_wanted.max(Some(generation)),

@@ -14,6 +14,7 @@ use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{FetchPartition, FetchRequest, FetchTopic};
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 #[derive(Debug)]
 struct InFlightRequest {
@@ -24,6 +25,7 @@ struct InFlightRequest {
 #[derive(Debug)]
 pub(super) struct Fetcher {
     max_wait: Duration,
+    limits: WorkLimits,
     min_bytes: i32,
     max_bytes: i32,
     pub(super) partition_max_bytes: i32,
@@ -35,6 +37,7 @@ impl Fetcher {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             max_wait: config.fetch_max_wait,
+            limits: config.limits.clone(),
             min_bytes: config.fetch_min_bytes,
             max_bytes: config.fetch_max_bytes,
             partition_max_bytes: config.fetch_partition_max_bytes,
@@ -145,13 +148,16 @@ impl Fetcher {
             }
         }
         let by_partition = VecMap::from(parts);
-        let mut budget = limits::FETCHED_BYTES_MAX;
+        let mut budget = self.limits.get(WorkLimit::DecodedBytes);
         let mut stale = false;
         let mut hints = Vec::new();
         for wanted in &pending.wanted {
             let data = by_partition.get(&(wanted.tp.0.as_str(), wanted.tp.1)).copied();
             stale |= consumer.fetched(now, pending.node, wanted, data, &mut budget);
             hints.extend(data.map(|(_, data)| (&wanted.tp, data.current_leader.clone())));
+        }
+        if budget == 0 {
+            self.limits.note_reached(WorkLimit::DecodedBytes);
         }
         for (tp, hint) in hints {
             metadata.hint(&tp.0, tp.1, &hint);

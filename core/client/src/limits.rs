@@ -12,15 +12,11 @@ pub(super) const CONCURRENT_TRANSACTIONS_BACKOFF: Duration = Duration::from_mill
 /// The maximum number of batches in flight per partition for an idempotent producer. Brokers deduplicate only this many
 /// (KIP-98).
 pub(super) const BATCHES_IN_FLIGHT_MAX: usize = tidelog_protocol::limits::PRODUCER_BATCHES_REMEMBERED;
-/// The maximum size of the batches in one Produce request. A larger batch is sent alone.
-pub(super) const PRODUCE_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum number of records in a batch.
 pub(super) const BATCH_RECORDS_MAX: usize = 100_000;
 /// The maximum record size, which leaves 1 MiB of the largest request for overhead.
 pub(super) const RECORD_BYTES_MAX: usize = REQUEST_BYTES_MAX as usize - 1024 * 1024;
-/// No further batch of a Fetch response is decoded once its records use this much memory. The rest is fetched again.
-pub(super) const FETCHED_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// The same limit for the records within one batch, without their keys and values.
+/// The memory above which no further record of one batch is decoded, without their keys and values.
 pub(super) const BATCH_DECODED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of brokers to connect to at once when no connection is ready.
 pub(super) const CANDIDATES_MAX: usize = 3;

@@ -21,6 +21,7 @@ use crate::client;
 use crate::mutants::Mutants;
 use crate::time::Instant;
 use tidelog_config::providers::ProviderValues;
+use tidelog_protocol::work_limits::WorkLimits;
 use tidelog_providers::Providers;
 
 /// The state that a user has requested for a connector.
@@ -217,6 +218,10 @@ impl Connectors {
 
     pub(super) fn mutants(&self) -> Mutants {
         self.client.mutants
+    }
+
+    pub(super) fn limits(&self) -> &WorkLimits {
+        &self.client.limits
     }
 
     pub(super) fn config(&self) -> &WorkerConfig {

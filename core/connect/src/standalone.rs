@@ -110,6 +110,6 @@ impl Standalone {
             let first = (format!("{}/{task}", offsets.id()), ToTask::Start(offsets.of(&task.connector)));
             connectors.start_task(now, (&task, 0), &config, first, out);
         }
-        self.offset_writer.save(out);
+        self.offset_writer.save(connectors.limits(), out);
     }
 }

@@ -7,14 +7,13 @@ use tidelog_client::link::Link;
 use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome, Topic};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 use tidelog_spi::Class;
 
 use crate::config::{ClientConfigs, Role};
 
 /// How long a poll waits for records.
 const POLL_WAIT: Duration = Duration::from_secs(1);
-/// Few enough records to stay in the CPU's cache.
-const POLL_RECORDS_MAX: usize = 2_000;
 /// A call that takes longer counts as blocked.
 const SLOW_CALL: Duration = Duration::from_secs(3);
 /// The maximum number of calls that a [`Round`] has in flight, so that none times out behind the others.
@@ -59,6 +58,7 @@ impl Clients {
         let links = configs.by_role.iter().zip(0..).map(|(client, number)| {
             let mut config = Config { seed: worker.seed.wrapping_add(number), ..client.config.clone() };
             config.mutants = worker.mutants;
+            config.limits = worker.limits.clone();
             if config.bootstrap.is_empty() {
                 config.bootstrap.clone_from(&worker.bootstrap);
             }
@@ -73,6 +73,10 @@ impl Clients {
 
     pub(crate) fn client(&self, role: Role) -> &Client {
         &self.links[role as usize].0.client
+    }
+
+    pub(crate) fn limits(&self) -> &WorkLimits {
+        &self.links[0].0.client.config().limits
     }
 
     pub(crate) fn client_mut(&mut self, role: Role) -> &mut Client {
@@ -92,7 +96,10 @@ impl Clients {
     }
 
     pub(crate) fn poll(&mut self, role: Role) -> Call {
-        self.call(role, Operation::Poll { max_records: POLL_RECORDS_MAX, max_wait: POLL_WAIT })
+        self.call(
+            role,
+            Operation::Poll { max_records: self.limits().get(WorkLimit::MirrorPollRecords), max_wait: POLL_WAIT },
+        )
     }
 
     /// Returns the result of the call in `slot` and clears the slot, if the call has completed.

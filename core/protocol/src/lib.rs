@@ -37,3 +37,4 @@ pub mod request_faults;
 pub mod rng;
 pub mod security;
 pub mod time;
+pub mod work_limits;

@@ -12,6 +12,7 @@ use tidelog_client::{self as client, IsolationLevel};
 use tidelog_protocol::mutants::Mutant;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_protocol::work_limits::WorkLimit;
 use tidelog_rest::service::Response;
 use tidelog_schemas::Level;
 
@@ -26,8 +27,6 @@ use crate::work::{Tasks, Work};
 /// The topic of Confluent's registry.
 pub const DEFAULT_TOPIC: &str = "_schemas";
 const PENDING_MAX: usize = 4_096;
-/// A write takes no further requests once it has this many bytes.
-const WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How many bytes of schemas a write compares by itself. Concurrent registrations under one subject must each be
 /// compared with the one before, and would otherwise need a write each.
 const WRITE_WORK_BYTES_MAX: usize = 128 * 1024;
@@ -356,7 +355,7 @@ impl Registry {
         let mut undo = Vec::new();
         let mut bytes = 0;
         let mut budget = WRITE_WORK_BYTES_MAX;
-        while bytes < WRITE_BYTES_MAX
+        while !self.store.link.client.config().limits.is_reached(WorkLimit::RegistryWriteBytes, bytes)
             && let Some(mut request) = self.queued.pop_front()
         {
             let Decision { response, edits } = match self.decide(&mut request, &mut budget) {

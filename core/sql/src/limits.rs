@@ -24,12 +24,8 @@ pub const VALUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const RECORD_WORK_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The rows that one record may produce, and the `LIMIT` of a sorted query.
 pub const ROWS_PER_RECORD_MAX: usize = 100_000;
-/// The size at which a step ends.
-pub const STEP_BYTES: usize = 4 * 1024 * 1024;
 /// The default size of a query's cache, including the changes that its store does not have yet.
 pub const CACHE_BYTES: usize = 48 * 1024 * 1024;
-/// The size of the records that may wait in a query, over all its partitions.
-pub const INPUT_BYTES: usize = 8 * 1024 * 1024;
 /// The default of `STATE_LIMIT`.
 pub const STATE_BYTES: u64 = 10 * 1024 * 1024 * 1024;
 /// The default of `IDLE_TIMEOUT`, which is the time that a partition must stay at its end to become idle.

@@ -1,11 +1,11 @@
 //! Positions of a group come and go in entries of bounded size: a commit that is too large is told so, and very many are forgotten in parts.
 
-use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::ConnId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::limits::{GROUP_NAME_BYTES_MAX, OFFSET_COMMIT_BYTES_MAX};
 use tidelog_protocol::time::Duration;
+use tidelog_protocol::work_limits::WorkLimit;
 
 use crate::support::requests::{body_of, error_of};
 use crate::support::test_cluster::{ONE, TestCluster};

@@ -2,11 +2,11 @@
 
 use tidelog_broker::effect::Input;
 use tidelog_broker::peer_protocol::{Envelope, MessageKind};
-use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::time::Duration;
+use tidelog_protocol::work_limits::WorkLimit;
 
 use super::support::*;
 use crate::support::requests::{body_of, delete_request};

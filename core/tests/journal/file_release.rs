@@ -2,11 +2,11 @@
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::Effect;
-use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::FileKind;
 use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use tidelog_protocol::time::Duration;
+use tidelog_protocol::work_limits::WorkLimit;
 
 use crate::support::requests::{batch, body_of};
 use crate::support::test_cluster::{ONE, Seen, TestCluster};

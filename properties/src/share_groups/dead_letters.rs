@@ -86,8 +86,10 @@ impl ShareGroups {
             problems.push(state.letter_problem("dead-letter-wrong", offset, texts));
         }
         let needs_letter = state.needs_dead_letter(logs.from_earliest);
-        let mut retained = logs.lasting.iter().filter(|offset| logs.is_complete && **offset >= log.start);
-        if let Some(offset) = retained.find(|offset| needs_letter(**offset) && !written.contains(offset)) {
+        // A deletion finishes other records without a letter, but a rejected one still gets its headers.
+        let retained = logs.lasting.iter().filter(|offset| **offset >= log.start);
+        let mut finished = retained.chain(state.confirmed()).filter(|_| logs.is_complete);
+        if let Some(offset) = finished.find(|offset| needs_letter(**offset) && !written.contains(offset)) {
             let texts = ["was archived without a dead letter", "its dead letter is written first"].map(str::to_owned);
             problems.push(state.letter_problem("dead-letter-lost", *offset, texts));
         }

@@ -57,6 +57,8 @@ struct Finish {
     connection: (NodeId, ConnId),
     requested: Moment,
     responded: Moment,
+    /// Whether the log still had the record at the response. The acknowledgement of a deleted record has no effect.
+    was_retained: bool,
 }
 
 #[derive(Debug, Default)]
@@ -221,12 +223,14 @@ impl Partition {
         (offset, kind): (i64, AcknowledgeType),
         (key, member): (RequestKey, &str),
         [requested, responded]: [Moment; 2],
+        log_start: i64,
     ) {
         let Some(record) = self.records.get_mut(&offset) else { return };
         match kind {
             _ if requested.sequence < self.reset_at => {}
             AcknowledgeType::Accept | AcknowledgeType::Reject => {
-                record.finish.get_or_insert(Finish { connection: (key.0, key.1), requested, responded });
+                let was_retained = offset >= log_start;
+                record.finish.get_or_insert(Finish { connection: (key.0, key.1), requested, responded, was_retained });
             }
             AcknowledgeType::Renew => {
                 let own = record.deliveries.iter_mut().rfind(|delivery| delivery.member == member);
@@ -302,6 +306,11 @@ impl Partition {
         move |offset| {
             start.is_some_and(|start| start <= offset) && self.records.get(&offset).is_none_or(|it| !it.may_be_accepted)
         }
+    }
+
+    /// Returns the offsets whose accept or reject a leader has confirmed before their deletion, if they were deleted.
+    pub(super) fn confirmed(&self) -> impl Iterator<Item = &i64> {
+        self.records.iter().filter(|(_, it)| it.finish.as_ref().is_some_and(|it| it.was_retained)).map(|it| it.0)
     }
 
     /// Returns whether a member may have rejected the record after the delivery with this count.

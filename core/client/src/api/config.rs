@@ -3,6 +3,7 @@
 use super::OffsetSpec;
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::Duration;
+use tidelog_protocol::work_limits::WorkLimits;
 
 /// Client settings. [`Config::new`] uses the defaults of Kafka's clients where they exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,6 +50,9 @@ pub struct Config {
     pub seed: u64,
     /// Planted bugs; none in a normal build.
     pub mutants: Mutants,
+    /// The limits on work, which only the simulator lowers.
+    #[doc(hidden)]
+    pub limits: WorkLimits,
 }
 
 impl Config {
@@ -75,6 +79,7 @@ impl Config {
             allow_auto_topic_creation: false,
             seed: 0,
             mutants: Mutants::default(),
+            limits: WorkLimits::default(),
         }
     }
 }

@@ -12,7 +12,6 @@ use crate::api::{AcquiredRecord, Config, Effect, Failure, RetriableError, ShareC
 use crate::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use crate::coordinator_link::error_of;
 use crate::heartbeat::PartitionId;
-use crate::limits;
 use crate::metadata::Metadata;
 use crate::producer::{Completion, TopicPartition};
 use tidelog_protocol::collections::{CollectTree, VecMap};
@@ -20,6 +19,7 @@ use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::ShareFetchResponse;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
@@ -76,6 +76,7 @@ struct Buffered {
 #[derive(Debug)]
 pub(super) struct Sessions {
     builder: RequestBuilder,
+    limits: WorkLimits,
     fetch_max_wait: Duration,
     retry_backoff: Duration,
     sessions: VecMap<Node, Session>,
@@ -98,6 +99,7 @@ impl Sessions {
     pub(super) fn new(member_id: &str, last_request: u64, config: &ShareConfig, client: &Config) -> Self {
         Self {
             builder: RequestBuilder::new(member_id, config, client),
+            limits: client.limits.clone(),
             fetch_max_wait: client.fetch_max_wait,
             // A request that cannot be sent fails at once, and would be repeated forever without a backoff.
             retry_backoff: client.retry_backoff.max(Duration::from_millis(1)),
@@ -347,7 +349,7 @@ impl Sessions {
     fn on_fetched(&mut self, now: Instant, node: Node, response: &ShareFetchResponse, metadata: &mut Metadata) {
         let Some(session) = self.sessions.get_mut(&node) else { return };
         let lock_duration = Duration::from_millis(response.acquisition_lock_timeout_ms.try_into().unwrap_or(0));
-        let mut budget = limits::FETCHED_BYTES_MAX;
+        let mut budget = self.limits.get(WorkLimit::DecodedBytes);
         let mut has_acquired = false;
         session.last_error = None;
         for (id, data) in response.responses.iter().flat_map(|it| it.partitions.iter().map(|one| (it.topic_id, one))) {

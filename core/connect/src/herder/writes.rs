@@ -3,6 +3,7 @@
 //! A write changes each connector at most once, so every part is decided on the same state.
 
 use std::collections::BTreeSet;
+use tidelog_protocol::work_limits::WorkLimit;
 
 use super::Herder;
 use super::config_store::Update;
@@ -16,8 +17,6 @@ use crate::coverage;
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant};
 
-/// No further request joins a write once the bodies of its requests have this size.
-const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long a write waits for the heartbeat that confirms its leader. It then goes ahead without the assignments.
 const CONFIRM_WAIT: Duration = Duration::from_millis(500);
 
@@ -114,7 +113,8 @@ impl Herder {
     ) {
         let mut bytes = 0;
         for (request, connector) in std::mem::take(&mut self.requests.queued) {
-            if bytes >= REQUEST_BYTES_MAX || batch.touched.contains(&connector) {
+            if connectors.limits().is_reached(WorkLimit::ConfigWriteBytes, bytes) || batch.touched.contains(&connector)
+            {
                 self.requests.queued.push_back((request, connector));
                 continue;
             }

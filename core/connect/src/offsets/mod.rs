@@ -9,6 +9,7 @@ mod offset_writer;
 pub(crate) mod topic;
 
 use std::collections::BTreeMap;
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 use serde_json::{Value as Json, json};
 
@@ -22,8 +23,6 @@ pub(super) use offset_writer::OffsetWriter;
 const VERSION: u64 = 1;
 /// The key in the header line that identifies the format and holds its version.
 const HEADER_KEY: &str = "tidelog-connect-offsets";
-/// The file is compacted once it exceeds this size and is mostly obsolete.
-const REWRITE_BYTES: usize = 1024 * 1024;
 
 /// Returns the path to store offsets in when the configured `file` belongs to Kafka's Java worker. That file is
 /// imported but never modified.
@@ -138,8 +137,8 @@ impl Offsets {
     }
 
     /// Returns whether the file is large and mostly obsolete.
-    pub(super) fn is_stale(&self) -> bool {
-        self.written > REWRITE_BYTES && self.written > 4 * self.live
+    pub(super) fn is_stale(&self, limits: &WorkLimits) -> bool {
+        self.written > 4 * self.live && limits.is_exceeded(WorkLimit::OffsetsFileBytes, self.written)
     }
 
     /// Returns the contents of a compacted file.

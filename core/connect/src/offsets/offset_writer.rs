@@ -5,6 +5,7 @@ use super::Offsets;
 use crate::api::{RestResponse, WorkerEffect};
 use crate::time::{Duration, Instant};
 use crate::{SourceOffset, SourceOffsets, SourcePartition, TaskId, ToTask};
+use tidelog_protocol::work_limits::WorkLimits;
 
 /// The delay before a failed write is retried.
 const RETRY: Duration = Duration::from_secs(1);
@@ -99,13 +100,13 @@ impl OffsetWriter {
     }
 
     /// Starts a write if there are changes, unless one is in flight or the retry backoff has not elapsed.
-    pub(crate) fn save(&mut self, out: &mut Vec<WorkerEffect>) {
+    pub(crate) fn save(&mut self, limits: &WorkLimits, out: &mut Vec<WorkerEffect>) {
         let is_dirty = self.rewrite || !self.lines.is_empty();
         if !is_dirty || self.saving.is_some() || self.retry_at.is_some() {
             return;
         }
         let lines = std::mem::take(&mut self.lines);
-        let rewrite = std::mem::take(&mut self.rewrite) || self.offsets.is_stale();
+        let rewrite = std::mem::take(&mut self.rewrite) || self.offsets.is_stale(limits);
         self.saving = Some(std::mem::take(&mut self.waiting));
         out.push(WorkerEffect::Save { bytes: if rewrite { self.offsets.snapshot() } else { lines }, anew: rewrite });
     }

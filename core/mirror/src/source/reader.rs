@@ -12,6 +12,7 @@ use tidelog_connect::SourceOffsets;
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::mutants::Mutant;
+use tidelog_protocol::work_limits::WorkLimit;
 use tidelog_spi::{SourceOffset, SourcePartition, SourceRecord};
 
 use super::limits::Raise;
@@ -138,6 +139,7 @@ impl Reader {
     pub(super) fn receive(&mut self, syncs: &mut SyncWriter, cx: &mut Context) -> Result<bool, Error> {
         match cx.clients.take(&mut self.poll) {
             Some(Ok(Outcome::Polled { records, progress })) => {
+                cx.clients.limits().is_reached(WorkLimit::MirrorPollRecords, records.len());
                 let routes = self.routes.len();
                 let mut batch = self.copy(records, syncs, cx);
                 batch.extend(progress.into_iter().filter_map(|progress| self.skip_to(progress, cx)));

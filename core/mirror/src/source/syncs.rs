@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use tidelog_client::Operation;
+use tidelog_protocol::work_limits::WorkLimit;
 use tidelog_spi::TopicPartition;
 
 use super::offsets::PartitionKey;
@@ -16,10 +17,6 @@ use crate::clients::{Call, Error};
 use crate::config::Role;
 use crate::context::Context;
 use crate::formats::{OffsetSync, Run};
-
-/// The task stops reading at these numbers, which bounds its memory.
-const UNCOMMITTED_RECORDS_MAX: u64 = 500_000;
-const IN_FLIGHT_MAX: usize = 20_000;
 
 /// Consecutively numbered records of one partition. Only the last has a source offset, so they commit together.
 struct Chunk {
@@ -109,8 +106,10 @@ impl SyncWriter {
     }
 
     pub(super) fn has_capacity(&self, cx: &Context) -> bool {
-        self.in_flight.len() < IN_FLIGHT_MAX
-            && self.uncommitted.front().is_none_or(|chunk| cx.outbox.sent() - chunk.first < UNCOMMITTED_RECORDS_MAX)
+        let limits = cx.clients.limits();
+        let uncommitted = self.uncommitted.front().map_or(0, |chunk| cx.outbox.sent() - chunk.first);
+        !limits.is_reached(WorkLimit::SyncsInFlight, self.in_flight.len())
+            && !limits.is_reached(WorkLimit::UncommittedCopies, uncommitted as usize)
     }
 
     pub(super) fn is_idle(&self) -> bool {

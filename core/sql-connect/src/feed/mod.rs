@@ -23,8 +23,8 @@ use tidelog_client::{
 };
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_protocol::work_limits::WorkLimit;
 use tidelog_sql::engine::{PartitionProgress, Record};
-use tidelog_sql::limits::INPUT_BYTES;
 use tidelog_sql::plan::Plan;
 use tidelog_sql::source::SourceKind;
 
@@ -315,7 +315,8 @@ impl Feed {
         if self.is_positioned() {
             if self.is_merged {
                 // A merge needs records of every partition at once.
-                let share = INPUT_BYTES / 2 / self.cursors.len().max(1);
+                let share =
+                    self.link.client.config().limits.get(WorkLimit::QueryInputBytes) / 2 / self.cursors.len().max(1);
                 self.link.client.set_partition_fetch_bytes(share.clamp(PARTITION_BYTES.0, PARTITION_BYTES.1) as i32);
             }
             self.upstream.drive(mono, &self.cursors, (&mut self.watch, &mut self.link), target);

@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 use tidelog_spi::TopicPartition;
 use tidelog_sql::engine::{Engine, Progress, Store, StoreError};
 
 use super::local::{Checkpoint, Checkpointed};
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
-const FLUSH_BYTES: usize = 16 * 1024 * 1024;
 
 /// A step that has been passed to the runtime.
 struct Sent {
@@ -31,11 +31,12 @@ pub(super) struct Commits {
     pub(super) progress: Option<Progress>,
     /// Set while a committed step is not in the store.
     flush_at: Option<Instant>,
+    limits: WorkLimits,
 }
 
 impl Commits {
-    pub(super) fn new(step: u64, checkpoint: Checkpoint) -> Self {
-        Self { sent: VecDeque::new(), step, checkpoint, progress: None, flush_at: None }
+    pub(super) fn new(step: u64, checkpoint: Checkpoint, limits: WorkLimits) -> Self {
+        Self { sent: VecDeque::new(), step, checkpoint, progress: None, flush_at: None, limits }
     }
 
     pub(super) fn on_sent(&mut self, last: u64, ended_at: i64, progress: Progress) {
@@ -78,7 +79,8 @@ impl Commits {
         engine: &mut Engine,
         store: &mut dyn Store,
     ) -> Result<bool, StoreError> {
-        let is_due = |at: &mut Instant| is_urgent || *at <= now || engine.unflushed_bytes(self.step) >= FLUSH_BYTES;
+        let is_large = || self.limits.is_reached(WorkLimit::UnflushedBytes, engine.unflushed_bytes(self.step));
+        let is_due = |at: &mut Instant| is_urgent || *at <= now || is_large();
         if self.flush_at.take_if(is_due).is_none() {
             return Ok(false);
         }

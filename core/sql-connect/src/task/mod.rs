@@ -321,7 +321,7 @@ impl QueryTask {
     }
 
     fn run(&mut self, opening: Opening, checkpoint: Checkpoint, store: &mut dyn LocalStore) -> Result<(), QueryError> {
-        let parts = (self.new_link(), Schemas::new(self.has_registry), self.settings);
+        let parts = (self.new_link(), Schemas::new(self.has_registry), self.settings.clone());
         self.phase = Phase::Running(Box::new(Running::open(&self.spec, opening, parts, checkpoint, store)?));
         Ok(())
     }

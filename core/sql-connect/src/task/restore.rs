@@ -9,13 +9,12 @@ use tidelog_client::link::Link;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::mutants::Mutant;
 use tidelog_protocol::time::Now;
+use tidelog_protocol::work_limits::WorkLimit;
 use tidelog_sql::engine::{self, Fetch, Record, StoreError};
 
 use super::local::{Checkpoint, LocalStore};
 use crate::feed::{Feed, FeedError, FeedInput, Start, Target};
 
-/// The size of the records that are written to the store at once.
-const WRITE_BYTES: usize = 16 * 1024 * 1024;
 const RECORD_OVERHEAD: usize = 100;
 
 pub(super) enum Restored {
@@ -121,7 +120,8 @@ impl Restore {
         if is_done {
             self.checkpoint.time = self.started_at;
         }
-        if self.batch.bytes >= WRITE_BYTES || (is_done && self.batch.bytes > 0) {
+        let limits = &self.feed.link.client.config().limits;
+        if limits.is_reached(WorkLimit::RestoredBytes, self.batch.bytes) || (is_done && self.batch.bytes > 0) {
             self.checkpoint.offset = self.batch.next;
             self.batch.bytes = 0;
             let changes = std::mem::take(&mut self.batch.changes).into_iter().chain([self.checkpoint.change()]);

@@ -51,6 +51,7 @@ impl Running {
     ) -> Result<Self, QueryError> {
         let QuerySpec { service, query, binding } = spec;
         let mutants = link.client.config().mutants;
+        settings.limits = link.client.config().limits.clone();
         let ids: Vec<String> = binding.inputs.iter().map(|input| input.id.to_string()).collect();
         committed.progress.inputs.resize(ids.len(), Vec::new());
         let mut inputs = Vec::new();
@@ -83,8 +84,8 @@ impl Running {
         settings.record_bytes = output.record_bytes;
         settings.ahead_ms = output.after_ms;
         settings.changelog_record_bytes = changelog.record_bytes;
+        let mut commits = Commits::new(committed.progress.step, checkpoint, settings.limits.clone());
         let engine = Engine::open(query.plan.clone(), committed.progress.clone(), settings, store)?;
-        let mut commits = Commits::new(committed.progress.step, checkpoint);
         // The former task may have ended before it had copied its last positions to the group.
         if committed.progress.inputs.iter().any(|partitions| !partitions.is_empty()) {
             commits.progress = Some(committed.progress.clone());

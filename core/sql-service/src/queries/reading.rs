@@ -76,6 +76,7 @@ pub(super) fn open_engine(cx: &mut Context<'_>, plan: Plan) -> Result<(Engine, B
     let mut settings = engine::Settings::default();
     settings.cache_bytes = cx.shared.settings.cache_bytes;
     settings.seed = cx.shared.rng.next_u64();
+    settings.limits = cx.shared.settings.client.limits.clone();
     let mut store = cx.shared.stores.temporary();
     let engine = Engine::open(plan, Progress::default(), settings, &mut *store).map_err(query_failed)?;
     Ok((engine, store))

@@ -218,7 +218,7 @@ impl Aggregator {
         if work.state.row(slot).is_none() {
             work.state.set(slot, Some(Arc::new(self.new_group(bounds))));
             if closes {
-                self.timers.added(&self.key);
+                self.timers.added(&self.key, &work.state);
             }
         }
         self.apply(slot, time, is_added, work);
@@ -311,7 +311,7 @@ impl Aggregator {
         self.timers.start_key(time, &mut self.key);
         self.key.extend_from_slice(session);
         work.state.replace(&self.key, Some(Row::default()))?;
-        self.timers.added(&self.key);
+        self.timers.added(&self.key, &work.state);
         Ok(())
     }
 

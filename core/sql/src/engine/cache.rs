@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque, btree_map};
 use std::ops::Bound;
 use std::sync::Arc;
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 use bytes::Bytes;
 use twox_hash::XxHash64;
@@ -23,7 +24,6 @@ pub(super) type Row = Arc<Vec<Value>>;
 const STEP_KEY: &[u8] = &[0];
 /// The memory of an entry besides its key and values.
 const ENTRY_BYTES: usize = 200;
-const PRELOAD_BATCH: usize = 64;
 const HINTS: usize = 16 * 1024;
 
 #[derive(Default)]
@@ -60,6 +60,7 @@ pub(super) struct Cache {
     /// An estimate of the current step's changelog.
     pub(super) step_bytes: usize,
     pub(super) state_bytes: u64,
+    pub(super) limits: WorkLimits,
 }
 
 fn decode(value: &[u8]) -> Result<Row, StoreError> {
@@ -73,7 +74,12 @@ pub(super) fn successor(key: &[u8]) -> Vec<u8> {
 
 impl Cache {
     /// Checks that the store holds the state of `step`, and loads up to `preload` bytes of it.
-    pub(super) fn open(store: &mut dyn Store, step: u64, preload: usize) -> Result<Self, QueryError> {
+    pub(super) fn open(
+        store: &mut dyn Store,
+        step: u64,
+        preload: usize,
+        limits: &WorkLimits,
+    ) -> Result<Self, QueryError> {
         let found = store.get(STEP_KEY)?.and_then(|bytes| bytes[..].try_into().ok()).map_or(0, u64::from_be_bytes);
         if found != step {
             return Err(QueryError::WrongState { expected: step, found });
@@ -81,8 +87,8 @@ impl Cache {
         let mut cache = Self { flushed: step, ..Self::default() };
         let mut from = successor(STEP_KEY);
         while cache.memory < preload && !cache.is_complete {
-            let batch = store.scan(&from, &[u8::MAX], PRELOAD_BATCH)?;
-            cache.is_complete = batch.len() < PRELOAD_BATCH;
+            let batch = store.scan(&from, &[u8::MAX], limits.get(WorkLimit::PreloadedRows))?;
+            cache.is_complete = !limits.is_reached(WorkLimit::PreloadedRows, batch.len());
             for (key, value) in batch {
                 cache.insert(&key, Some(&value))?;
                 from = successor(&key);

@@ -2,6 +2,7 @@
 //! change is applied in batches, over as many steps as that takes.
 
 use std::sync::Arc;
+use tidelog_protocol::work_limits::WorkLimit;
 
 use super::cache::{Row, successor};
 use super::work::{Outcome, Work};
@@ -9,8 +10,6 @@ use crate::binary;
 use crate::evaluate::evaluate;
 use crate::expr::Expr;
 use crate::value::Value;
-
-const BATCH_ROWS: usize = 32;
 
 /// | Key in the state | Row |
 /// |---|---|
@@ -76,8 +75,10 @@ impl ForeignKey {
     }
 
     fn read(&mut self, key: Value, time: i64, from: &[u8], work: &mut Work<'_>) -> Outcome<Batch> {
-        let rows = work.state.scan(from, &[self.prefix(&key), vec![u8::MAX]].concat(), BATCH_ROWS)?;
-        if let Some((last, _)) = rows.get(BATCH_ROWS - 1) {
+        let count = work.state.cache.limits.get(WorkLimit::JoinedRows);
+        let rows = work.state.scan(from, &[self.prefix(&key), vec![u8::MAX]].concat(), count)?;
+        if let Some((last, _)) = rows.get(count - 1) {
+            work.state.cache.limits.note_reached(WorkLimit::JoinedRows);
             let unfinished = vec![key.clone(), Value::BigInt(time), Value::bytes(successor(last))];
             work.state.replace(&[self.operator, b'p'], Some(Arc::new(unfinished)))?;
             self.may_resume = true;

@@ -94,7 +94,7 @@ impl History {
         self.timers.start_key(time, &mut timer);
         timer.extend_from_slice(key);
         work.state.replace(&timer, Some(Row::default()))?;
-        self.timers.added(&timer);
+        self.timers.added(&timer, &work.state);
         Ok(())
     }
 

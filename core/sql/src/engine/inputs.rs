@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use tidelog_protocol::mutants::{Mutant, Mutants};
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 use super::partition::{Fetch, Partition};
 use super::reader::{Reader, Unread};
@@ -15,7 +16,7 @@ use super::watermark::{HEADER, Origin, SourcePartition, Times, Writers};
 use super::work::Event;
 use crate::context::Context;
 use crate::format::Registry;
-use crate::limits::{CLOCK_SKEW_MS, FUTURE_MS, IDLE_MS, INPUT_BYTES};
+use crate::limits::{CLOCK_SKEW_MS, FUTURE_MS, IDLE_MS};
 use crate::plan::{JoinMethod, Plan};
 use crate::value::Value;
 
@@ -83,10 +84,11 @@ pub(super) struct Inputs {
     /// A row's buffer for the next record.
     pub(super) spare: Vec<Value>,
     mutants: Mutants,
+    limits: WorkLimits,
 }
 
 impl Inputs {
-    pub(super) fn new(plan: &Plan, progress: &Progress, mutants: Mutants) -> Self {
+    pub(super) fn new(plan: &Plan, progress: &Progress, settings: &super::Settings) -> Self {
         let sources = plan.inputs.iter().enumerate().map(|(index, input)| Source {
             reader: Reader::new(input, plan.has_windows()),
             partitions: progress.inputs.get(index).into_iter().flatten().copied().map(Partition::new).collect(),
@@ -110,7 +112,8 @@ impl Inputs {
             idle_timeout: plan.options.idle_timeout.unwrap_or(IDLE_MS),
             queued_bytes: 0,
             spare: Vec::new(),
-            mutants,
+            mutants: settings.mutants,
+            limits: settings.limits.clone(),
         }
     }
 
@@ -130,7 +133,7 @@ impl Inputs {
     }
 
     pub(super) fn wants(&self, (input, partition): Index) -> bool {
-        self.queued_bytes < INPUT_BYTES
+        !self.limits.is_reached(WorkLimit::QueryInputBytes, self.queued_bytes)
             || self.sources[input].partitions.get(partition).is_none_or(|it| it.queue.is_empty())
     }
 

@@ -287,7 +287,7 @@ impl Joiner {
         self.timers.start_key(end, &mut timer);
         timer.extend(number.iter().chain(&self.key));
         work.state.add(&timer, Row::default())?;
-        self.timers.added(&timer);
+        self.timers.added(&timer, &work.state);
         Ok(())
     }
 

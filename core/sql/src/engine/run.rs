@@ -1,6 +1,7 @@
 //! The interface between a running query and its host.
 
 use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 use super::cache::Cache;
 use super::inputs::{Inputs, Next, Now};
@@ -17,11 +18,8 @@ use crate::limits::{CACHE_BYTES, FUTURE_MS};
 use crate::plan::Plan;
 use crate::source::SourceKind;
 
-/// The most records that one call of [`Engine::run`] processes.
-const RECORDS_PER_RUN: usize = 1_000;
-
 /// The settings that the host chooses for an engine.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
     /// The size of the cache.
     pub cache_bytes: usize,
@@ -35,6 +33,8 @@ pub struct Settings {
     pub seed: u64,
     /// Planted bugs; none in a normal build.
     pub mutants: Mutants,
+    /// The limits on work.
+    pub limits: WorkLimits,
 }
 
 impl Default for Settings {
@@ -47,6 +47,7 @@ impl Default for Settings {
             ahead_ms: FUTURE_MS,
             seed: 0,
             mutants,
+            limits: WorkLimits::default(),
         }
     }
 }
@@ -94,11 +95,12 @@ impl Engine {
         store: &mut dyn Store,
     ) -> Result<Self, QueryError> {
         let mut cache = if plan.is_stateful() {
-            Cache::open(store, progress.step, settings.cache_bytes / 4)?
+            Cache::open(store, progress.step, settings.cache_bytes / 4, &settings.limits)?
         } else {
             Cache::default()
         };
         cache.state_bytes = progress.state_bytes;
+        cache.limits = settings.limits.clone();
         if progress.step == 0 && plan.kind() == SourceKind::Table {
             progress.has_merged = Some(false);
         }
@@ -115,7 +117,7 @@ impl Engine {
             has_merged: false,
             cache,
         };
-        let inputs = Inputs::new(&plan, &progress, settings.mutants);
+        let inputs = Inputs::new(&plan, &progress, &settings);
         let pipeline = Pipeline::new(&plan, &progress.watermarks, settings.record_bytes);
         Ok(Self {
             plan,
@@ -222,13 +224,14 @@ impl Engine {
         }
         self.memory.cx.now = now.wall;
         self.refresh_times();
-        for _ in 0..RECORDS_PER_RUN {
+        for _ in 0..self.settings.limits.get(WorkLimit::QueryRecords) {
             if let Some(status) =
                 self.obstacle().map_or_else(|| self.process_next(now, store, registry), |it| Ok(Some(it)))?
             {
                 return Ok(status);
             }
         }
+        self.settings.limits.note_reached(WorkLimit::QueryRecords);
         Ok(Status::Yielded)
     }
 

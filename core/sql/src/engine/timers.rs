@@ -1,11 +1,10 @@
 //! Finds the stored keys that are due, in the order of their times.
 
 use std::collections::BTreeSet;
+use tidelog_protocol::work_limits::WorkLimit;
 
 use super::cache::{Key, State, successor};
 use super::store::StoreError;
-
-const BATCH: usize = 512;
 
 /// Returns bytes that sort like the time.
 pub(super) fn time_bytes(time: i64) -> [u8; 8] {
@@ -39,10 +38,10 @@ impl Timers {
     }
 
     /// Notes a key that has been added to the state.
-    pub(super) fn added(&mut self, key: &[u8]) {
+    pub(super) fn added(&mut self, key: &[u8], state: &State<'_>) {
         if self.horizon.as_ref().is_none_or(|horizon| *key < **horizon) {
             self.earliest.insert(Key::from(key));
-            if self.earliest.len() > 2 * BATCH {
+            if state.cache.limits.is_exceeded(WorkLimit::QueryTimers, self.earliest.len().div_ceil(2)) {
                 self.horizon = self.earliest.pop_last();
             }
         }
@@ -53,8 +52,9 @@ impl Timers {
         if self.earliest.is_empty()
             && let Some(horizon) = self.horizon.take()
         {
-            let batch = state.scan(&horizon, &[self.prefix[0], self.prefix[1] + 1], BATCH)?;
-            self.horizon = batch.get(BATCH - 1).map(|(last, _)| successor(last).into());
+            let count = state.cache.limits.get(WorkLimit::QueryTimers);
+            let batch = state.scan(&horizon, &[self.prefix[0], self.prefix[1] + 1], count)?;
+            self.horizon = batch.get(count - 1).map(|(last, _)| successor(last).into());
             self.earliest.extend(batch.into_iter().map(|(key, _)| key));
         }
         let is_due = self.earliest.first().is_some_and(|key| Self::split(key).0 <= limit);

@@ -1,6 +1,7 @@
 //! The state that the operators share while they process one record or close one window.
 
 use bytes::Bytes;
+use tidelog_protocol::work_limits::WorkLimit;
 
 use super::cache::{Cache, State};
 use super::records::{ErrorRecord, Header, Problem, QueryError, Step};
@@ -8,7 +9,7 @@ use super::store::Store;
 use super::watermark::{SourcePartition, Times};
 use crate::context::Context;
 use crate::format::Part;
-use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX, STEP_BYTES, UNMERGED_RESULTS};
+use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX, UNMERGED_RESULTS};
 use crate::value::Value;
 
 pub(super) type Outcome<T = ()> = Result<T, QueryError>;
@@ -108,7 +109,7 @@ impl Memory {
     }
 
     pub(super) fn is_step_full(&self) -> bool {
-        self.output_bytes + self.cache.step_bytes >= STEP_BYTES
+        self.cache.limits.is_reached(WorkLimit::QueryStepBytes, self.output_bytes + self.cache.step_bytes)
     }
 }
 

@@ -28,7 +28,7 @@ use crate::syntax::{self, Assertion, Command, Piece, Statement};
 const READING: &str = "SELECT SET UNSET DEFINE UNDEFINE SHOW LIST DESCRIBE EXPLAIN PRINT ASSERT";
 
 /// How a test runs.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The clock, in milliseconds since 1970. It does not advance.
     pub now: i64,
@@ -229,7 +229,7 @@ impl Test {
         for input in &plan.inputs {
             self.partition(&input.source.topic, 0);
         }
-        let mut settings = self.options.settings;
+        let mut settings = self.options.settings.clone();
         settings.seed = settings.seed.wrapping_add((self.queries.len() as u64 + 1) << 32);
         let start = self.start_of(&id, &plan);
         let mut query = Running::new(id, plan, settings, self.options.restarts)?;

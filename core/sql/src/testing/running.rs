@@ -32,7 +32,7 @@ impl Running {
         let renderer = plan.sink().map(Renderer::new);
         let restored = (restarts && renderer.is_some()).then(MemoryStore::default);
         let progress = Progress::default();
-        let engine = Engine::open(plan, progress.clone(), settings, &mut store)
+        let engine = Engine::open(plan, progress.clone(), settings.clone(), &mut store)
             .map_err(|it| TestError::Query(id.clone(), it))?;
         Ok(Self {
             id,
@@ -60,8 +60,8 @@ impl Running {
             .map_err(|error| TestError::Mismatch(format!("Cannot read the stored plan: {error}.")))?;
         self.settings.seed = self.settings.seed.wrapping_add(1);
         self.renderer = plan.sink().map(Renderer::new);
-        self.engine =
-            Engine::open(plan, self.progress.clone(), self.settings, &mut self.store).map_err(|it| self.failed(it))?;
+        self.engine = Engine::open(plan, self.progress.clone(), self.settings.clone(), &mut self.store)
+            .map_err(|it| self.failed(it))?;
         Ok(())
     }
 

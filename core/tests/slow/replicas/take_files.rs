@@ -9,9 +9,9 @@ use tidelog_broker::halt::Halt;
 use tidelog_broker::log::Manifest;
 use tidelog_broker::peer_protocol::{Offer, SnapshotBody};
 use tidelog_broker::raft::Conf;
-use tidelog_broker::work_limits::WorkLimit;
 use tidelog_protocol::id::{FileId, FileKind, Index, Offset, Term};
 use tidelog_protocol::limits::{COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS};
+use tidelog_protocol::work_limits::WorkLimit;
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tidelog_broker::peer_links::{Lane, Outbox};
 use tidelog_broker::peer_protocol::Envelope;
-use tidelog_broker::work_limits::WorkLimits;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::work_limits::WorkLimits;
 use tidelog_service::{info, warn};
 use tokio::sync::Notify;
 

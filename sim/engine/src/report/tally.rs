@@ -103,9 +103,9 @@ impl Tally {
             .chain(COUNTERS.as_flattened().iter().copied())
     }
 
-    /// The names of the brokers' limits on work. A run counts each as a situation once a broker has reached it.
+    /// The names of the limits on work. A run counts each as a situation once a process has reached it.
     pub fn limits() -> impl Iterator<Item = &'static str> {
-        tidelog_broker::work_limits::WorkLimit::ALL.iter().map(|limit| limit.name())
+        tidelog_protocol::work_limits::WorkLimit::ALL.iter().map(|limit| limit.name())
     }
 
     /// The keys of [`Tally::marks`] that name a defensive branch of the broker, the client or Connect.

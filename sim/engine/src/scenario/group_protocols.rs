@@ -225,7 +225,7 @@ impl Scenario {
             stalls: [0, 50, 150][rng.below(3) as usize],
             dead_letters: rng.per_mille(500).then(|| DeadLetterSpec {
                 partitions: rng.below(4) as u8,
-                delay: [0, 0, 4 * SECOND][rng.below(3) as usize],
+                delay: [0, 4 * SECOND, 8 * SECOND][rng.below(3) as usize],
                 copies: rng.per_mille(700),
             }),
             ..behaviour

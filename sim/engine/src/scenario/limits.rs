@@ -1,7 +1,7 @@
-//! The runs in which the brokers' limits on work are low enough for a small cluster to reach them.
+//! The runs in which the limits on work are low enough for a small cluster to reach them.
 
-use tidelog_broker::work_limits::{WorkLimit, WorkLimits};
 use tidelog_protocol::rng::Rng;
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
 use super::Scenario;
 use crate::random::streams;
@@ -12,7 +12,7 @@ impl Scenario {
             [0, 250, 500, 500, 750][Rng::stream(self.seed, &[streams::LIMITS]).below(5) as usize];
     }
 
-    /// Returns the limits of one broker. Each low limit is at most four times its lowest value.
+    /// Returns the limits of one broker, or of the clients. Each low limit is at most four times its lowest value.
     pub(crate) fn work_limits(&self) -> WorkLimits {
         WorkLimits::new(&|limit: WorkLimit| {
             // A stream for each name keeps the other limits of a saved run when one is added.

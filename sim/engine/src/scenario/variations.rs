@@ -60,7 +60,7 @@ pub struct Variations {
     /// The brokers' budget for a slice of a tick or of a large request, if it is lower than usual.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slice_units: Option<NonZeroU8>,
-    /// The share of the brokers' limits on work, per thousand, that are low.
+    /// The share of the limits on work, per thousand, that are low.
     pub(crate) low_limits: u16,
     /// The most inputs in one step of a broker. `None` means no limit, as on the server.
     #[serde(skip_serializing_if = "Option::is_none")]

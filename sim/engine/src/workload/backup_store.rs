@@ -25,6 +25,8 @@ pub(crate) struct SharedBackups {
     /// The runs that have begun since the store last lost a chunk.
     pub(super) intact: BTreeSet<BackupId>,
     pub(crate) ended: Vec<Ended>,
+    /// Until this time, an idle operator starts a command, because that of the other one is suspended.
+    pub(super) overlap_until: u64,
     /// Requests to the store of tiered storage, by operator and ticket. The world fills in the results.
     pub(crate) remote: BTreeMap<(u64, u64), (StoreCommand, Option<Done>)>,
 }

@@ -48,7 +48,7 @@ struct Operator {
     /// What the aimed faults do to some of those requests, by ticket.
     mishaps: BTreeMap<u64, Mishap>,
     next_start: u64,
-    /// After so many more responses of brokers, the command is suspended until `suspended_until`.
+    /// After so many more responses of brokers and of the store, the command is suspended until `suspended_until`.
     suspends_after: Option<u64>,
     suspended_until: u64,
     is_draining: bool,
@@ -82,7 +82,10 @@ impl Operator {
     fn begin(&mut self, cx: &mut WorkloadContext<'_>) -> Command {
         let mut host = self.host.clone();
         let shared = &mut cx.shared.backups;
-        if !self.is_draining && self.rng.per_mille(300) {
+        // A command that overlaps a suspended one is not suspended too.
+        let may_suspend = cx.now >= shared.overlap_until;
+        if !self.is_draining && self.rng.per_mille(if may_suspend { 400 } else { 250 }) {
+            self.suspends_after = (may_suspend && self.rng.per_mille(700)).then(|| self.rng.between(1, 8));
             let keep = Some(Duration(self.rng.below(8 * SECOND)));
             let deletes_latest = self.rng.per_mille(400);
             let command = async move {
@@ -105,7 +108,7 @@ impl Operator {
             chunk_bytes: 1_024 << self.spec.chunk_shift.min(12),
         };
         shared.intact.insert(options.id);
-        self.suspends_after = self.rng.per_mille(200).then(|| self.rng.between(4, 10));
+        self.suspends_after = (may_suspend && self.rng.per_mille(400)).then(|| self.rng.between(4, 30));
         Command(Box::pin(async move { backup::create(&mut host, options).await.map(|_| Some(options.id)) }), cx.now)
     }
 
@@ -126,6 +129,19 @@ impl Operator {
         shared.remote.retain(|(nth, ticket), (_, result)| {
             result.take_if(|_| *nth == self.nth).map(|result| done.push_back((*ticket, result))).is_none()
         });
+    }
+
+    /// Returns whether the responses that the command has yet to read suspend it. The other operator then starts one.
+    fn count_responses(&mut self, cx: &mut WorkloadContext<'_>) -> bool {
+        let responses = self.host.0.borrow().done.len() as u64;
+        self.suspends_after = self.suspends_after.map(|left| left.saturating_sub(responses));
+        if self.suspends_after.take_if(|left| *left == 0).is_none() || cx.now >= cx.faults_end {
+            return false;
+        }
+        // That outlasts a hold.
+        self.suspended_until = cx.now + self.rng.between(2 * SECOND, 3 * SECOND);
+        cx.shared.backups.overlap_until = cx.now + SECOND;
+        true
     }
 
     /// Injects the fault that is aimed at the commit point of a command, if there is one.
@@ -159,8 +175,10 @@ impl Operator {
             Err(error) => self.host.0.borrow_mut().reason = error.to_string(),
         }
         self.needs_backup &= !(started >= cx.faults_end && matches!(result, Ok(Some(_))));
-        let SharedBackups { store, intact, ended, .. } = &mut cx.shared.backups;
+        let SharedBackups { store, intact, ended, overlap_until, .. } = &mut cx.shared.backups;
+        *overlap_until = 0;
         ended.push(Ended { started, result, store: store.clone(), intact: intact.clone() });
+        self.suspends_after = None;
         self.next_start = cx.now + self.rng.below(2 * u64::from(self.spec.pause) + 1) + STORE_LATENCY;
     }
 }
@@ -181,9 +199,17 @@ impl Program for Operator {
         }
         self.host.0.borrow_mut().now = cx.clocks;
         self.complete_requests(cx);
+        if self.count_responses(cx) {
+            cx.wake = Some(self.suspended_until);
+            return;
+        }
         // The command is interrupted, and its pins are left to their lease.
         self.command.take_if(|_| !self.is_draining && self.rng.per_mille(2));
-        let is_due = if self.is_draining { self.needs_backup } else { cx.now >= self.next_start };
+        let is_due = if self.is_draining {
+            self.needs_backup
+        } else {
+            cx.now >= self.next_start || cx.now < cx.shared.backups.overlap_until
+        };
         if let Some(mut command) = self.command.take().or_else(|| is_due.then(|| self.begin(cx))) {
             match advance(command.0.as_mut()) {
                 Poll::Ready(result) => self.end(command.1, result, cx),
@@ -229,11 +255,6 @@ impl Program for Operator {
         };
         self.pending_calls -= 1;
         self.host.0.borrow_mut().done.push_back((call.0, done));
-        self.suspends_after = self.suspends_after.and_then(|left| left.checked_sub(1));
-        if self.suspends_after == Some(0) && cx.now < cx.faults_end {
-            // That outlasts a hold.
-            self.suspended_until = cx.now + self.rng.between(2 * SECOND, 3 * SECOND);
-        }
         self.wake(cx);
     }
 

@@ -64,12 +64,12 @@ pub(crate) mod transactions;
 pub(crate) mod write_probe;
 
 use tidelog_client::Config;
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
 use crate::random::streams;
 use crate::scenario::{GroupSpec, Scenario, TableSpec};
+use crate::workload::program::Tuning;
 use crate::workload::program::{Program, client_config};
 
 /// The first substream for clients that start after the faults have ended.
@@ -83,8 +83,8 @@ const MISBEHAVING_MEMBERS: u64 = 900;
 const STATIC_MEMBER_FENCING: u64 = 901;
 
 /// Creates the clients that run during the fault phase. Programs that own their Kafka clients receive the planted bugs
-/// through `mutants`.
-pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Program>> {
+/// through `tuning`.
+pub(crate) fn programs(scenario: &Scenario, tuning: &Tuning) -> Vec<Box<dyn Program>> {
     let mut programs: Vec<Box<dyn Program>> = Vec::new();
     let timeouts = &scenario.patience;
     let apply_long_timeouts = |nth: usize, config: &mut Config| {
@@ -132,29 +132,29 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         programs.push(raw_producer::workload(scenario, spec, nth));
     }
     for (group, spec) in (0..).zip(&scenario.groups) {
-        programs.extend(group_clients(scenario, group, spec, mutants));
+        programs.extend(group_clients(scenario, group, spec, tuning));
     }
-    programs.extend(feature_programs(scenario, mutants));
+    programs.extend(feature_programs(scenario, tuning));
     programs
 }
 
 /// Creates the clients of the workloads that read their own settings. A new one comes last, so that the others keep
 /// their numbers.
-fn feature_programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Program>> {
+fn feature_programs(scenario: &Scenario, tuning: &Tuning) -> Vec<Box<dyn Program>> {
     let mut programs: Vec<Box<dyn Program>> = Vec::new();
-    programs.extend(connect_worker(scenario, mutants));
+    programs.extend(connect_worker(scenario, tuning));
     programs.extend(scenario.variations.transactions.into_iter().flat_map(|it| transactions::programs(scenario, it)));
     let cluster = scenario.variations.connect_cluster.into_iter();
-    programs.extend(cluster.flat_map(|spec| connect::cluster::programs(scenario, spec, mutants)));
+    programs.extend(cluster.flat_map(|spec| connect::cluster::programs(scenario, spec, tuning)));
     programs.extend(pager::program(scenario));
     programs.extend(security::programs(scenario));
-    programs.extend(connect::mirror::programs(scenario, mutants));
-    programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, mutants)));
-    programs.extend(registry::programs(scenario, mutants));
-    programs.extend(proxy::programs(scenario, mutants));
+    programs.extend(connect::mirror::programs(scenario, tuning));
+    programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, tuning)));
+    programs.extend(registry::programs(scenario, tuning));
+    programs.extend(proxy::programs(scenario, tuning));
     programs.extend(scaling::programs(scenario));
     programs.extend(share_group::programs(scenario));
-    programs.extend(sql::programs(scenario, mutants).into_iter().chain(misbehaving_consumers::program(scenario)));
+    programs.extend(sql::programs(scenario, tuning).into_iter().chain(misbehaving_consumers::program(scenario)));
     programs.extend(tiering::programs(scenario));
     programs.extend(session_reader::program(scenario));
     programs.extend(misbehaving_members::stubborn(scenario));
@@ -166,12 +166,12 @@ fn feature_programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Progra
 }
 
 /// Creates the members of a consumer group, and the workloads that misuse the group protocol beside it.
-fn group_clients(scenario: &Scenario, group: u32, spec: &GroupSpec, mutants: Mutants) -> Vec<Box<dyn Program>> {
+fn group_clients(scenario: &Scenario, group: u32, spec: &GroupSpec, tuning: &Tuning) -> Vec<Box<dyn Program>> {
     let mut programs: Vec<Box<dyn Program>> = Vec::new();
     let members =
         (0..spec.members).map(|nth| group_member(scenario, group_member::MemberSlot { group, nth: Some(nth) }));
     if spec.together && spec.members > 0 {
-        programs.push(Box::new(multi_client::MultiClientProcess::new(members.collect(), mutants)));
+        programs.push(Box::new(multi_client::MultiClientProcess::new(members.collect(), tuning)));
     } else {
         programs.extend(members);
     }
@@ -192,10 +192,10 @@ pub(crate) fn operator(config: Config, rng: Rng) -> Box<dyn Program> {
 }
 
 /// Creates the Connect worker, if the scenario has one.
-fn connect_worker(scenario: &Scenario, mutants: Mutants) -> Option<Box<dyn Program>> {
+fn connect_worker(scenario: &Scenario, tuning: &Tuning) -> Option<Box<dyn Program>> {
     let spec = scenario.connect.clone()?;
     let mut rng = Rng::stream(scenario.seed, &[streams::CONNECT, 1]);
-    let mut config = Config { mutants, ..client_config(scenario, "connect", &mut rng) };
+    let mut config = tuning.apply(client_config(scenario, "connect", &mut rng));
     if scenario.variations.shared_topics {
         config.metadata_max_age = config.metadata_max_age.min(shared_topics::METADATA_AGE_MAX);
     }

@@ -5,9 +5,9 @@
 //! distinct.
 
 use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Outcome};
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::Instant;
 
+use crate::workload::program::Tuning;
 use crate::workload::program::{Program, WorkloadContext, conn_of};
 
 /// A program and its Kafka client.
@@ -24,17 +24,17 @@ struct HostedClient {
 #[derive(Debug)]
 pub(super) struct MultiClientProcess {
     parts: Vec<HostedClient>,
-    mutants: Mutants,
+    tuning: Tuning,
 }
 
 impl MultiClientProcess {
     /// Creates a process. `programs` must not be empty.
-    pub(super) fn new(programs: Vec<Box<dyn Program>>, mutants: Mutants) -> Self {
+    pub(super) fn new(programs: Vec<Box<dyn Program>>, tuning: &Tuning) -> Self {
         let part = |program: Box<dyn Program>| {
-            let client = Client::new(Config { mutants, ..program.config() });
+            let client = Client::new(tuning.apply(program.config()));
             HostedClient { program, client, alarm: None, program_wake: Some(0) }
         };
-        Self { parts: programs.into_iter().map(part).collect(), mutants }
+        Self { parts: programs.into_iter().map(part).collect(), tuning: tuning.clone() }
     }
 
     /// Invokes a callback of the `nth` program, and passes the resulting calls to its Kafka client.
@@ -134,7 +134,7 @@ impl Program for MultiClientProcess {
     fn restarted(&mut self, incarnation: u64) -> Config {
         for part in &mut self.parts {
             let config = part.program.restarted(incarnation);
-            part.client = Client::new(Config { mutants: self.mutants, ..config });
+            part.client = Client::new(self.tuning.apply(config));
             (part.alarm, part.program_wake) = (None, Some(0));
         }
         self.config()

@@ -11,7 +11,6 @@ use tidelog_client::{Config, GroupConfig, OffsetSpec, Operation, Outcome};
 use tidelog_properties::history::{self, Op};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 use tidelog_protocol::id::Offset;
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
@@ -20,6 +19,7 @@ use super::program::{Program, client_config, config_for_incarnation};
 use super::shared_topics::plain_topic;
 use crate::random::streams;
 use crate::scenario::{SECOND, Scenario};
+use crate::workload::program::Tuning;
 
 /// The client id, and the prefix of the groups.
 pub(super) const CLIENT_ID: &str = "lagging";
@@ -29,7 +29,7 @@ const FAR: i64 = 1_000_000;
 const PAUSE_MAX: u64 = 2 * SECOND;
 
 /// Creates the member, if the run has one.
-pub(super) fn program(scenario: &Scenario, mutants: Mutants) -> Option<Box<dyn Program>> {
+pub(super) fn program(scenario: &Scenario, tuning: &Tuning) -> Option<Box<dyn Program>> {
     if !scenario.variations.offset_resets {
         return None;
     }
@@ -37,7 +37,7 @@ pub(super) fn program(scenario: &Scenario, mutants: Mutants) -> Option<Box<dyn P
     let member = LaggingMember {
         topic: plain_topic(scenario)?,
         offsets_expire: scenario.groups.iter().any(|group| group.kept > 0),
-        config: Config { mutants, ..client_config(scenario, CLIENT_ID, &mut rng) },
+        config: tuning.apply(client_config(scenario, CLIENT_ID, &mut rng)),
         rng,
         rounds: 0,
         next_round_at: 0,

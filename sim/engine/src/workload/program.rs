@@ -5,8 +5,10 @@
 
 use tidelog_client::{CallId, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_properties::Transactions;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_protocol::work_limits::WorkLimits;
 use tidelog_sasl::Credentials;
 
 use crate::aiming::Aiming;
@@ -182,5 +184,18 @@ pub(crate) fn conn_of(input: &mut Input) -> &mut u64 {
         | Input::Rejected { conn, .. }
         | Input::Disconnected { conn } => conn,
         Input::Wake | Input::Call { .. } | Input::Calls(_) => unreachable!("a raw program receives only network input"),
+    }
+}
+
+/// What a run changes in the code of all clients and services.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tuning {
+    pub(crate) mutants: Mutants,
+    pub(crate) limits: WorkLimits,
+}
+
+impl Tuning {
+    pub(crate) fn apply(&self, config: Config) -> Config {
+        Config { mutants: self.mutants, limits: self.limits.clone(), ..config }
     }
 }

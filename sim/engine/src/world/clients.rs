@@ -7,7 +7,6 @@ use tidelog_properties::history::Outcome;
 use tidelog_properties::{Details, Stamp, Subject};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::ResponseBody;
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 
 use super::SimEvent;
@@ -22,8 +21,10 @@ use crate::report::trace;
 use crate::scenario::{ClientTurn, Scenario};
 use crate::workload::history::Recorder;
 use crate::workload::program::Program;
+use crate::workload::program::Tuning;
 use crate::workload::sequence_gaps::SequenceGaps;
 use crate::workload::shared_state::SharedState;
+use tidelog_protocol::mutants::Mutants;
 
 /// Distance between the history's process ids for successive incarnations of one client.
 pub(super) const INCARNATION_STRIDE: u64 = 10_000;
@@ -59,7 +60,7 @@ pub(crate) struct Clients {
     pub(super) shared: SharedState,
     pub(super) record: Recorder,
     pub(super) effects: Vec<tidelog_client::Effect>,
-    pub(super) mutants: Mutants,
+    pub(super) tuning: Tuning,
     /// The accounts that have sent a Produce request.
     pub(super) writers: BTreeSet<&'static str>,
     /// Moves the wall clocks of all clients, in milliseconds.
@@ -76,7 +77,7 @@ impl Clients {
             effects: Vec::new(),
             writers: BTreeSet::new(),
             epoch_shift_ms: 0,
-            mutants,
+            tuning: Tuning { mutants, limits: scenario.work_limits() },
         }
     }
 
@@ -98,8 +99,7 @@ impl Clients {
         }
         network.client_rngs.push(rng);
         rt.loops.name_client(client, program.label());
-        let mut kafka =
-            tidelog_client::Client::new(tidelog_client::Config { mutants: self.mutants, ..program.config() });
+        let mut kafka = tidelog_client::Client::new(self.tuning.apply(program.config()));
         program.configure_client(&mut kafka);
         self.all.push(Client {
             incarnation: 0,
@@ -161,7 +161,7 @@ impl Clients {
         self.shared.lab.exits.push((rt.now, client));
         let incarnation = state.incarnation;
         let config = state.program.restarted(incarnation);
-        state.client = tidelog_client::Client::new(tidelog_client::Config { mutants: self.mutants, ..config });
+        state.client = tidelog_client::Client::new(self.tuning.apply(config));
         state.program.configure_client(&mut state.client);
         state.alarm = Alarm::default();
         state.program_alarm = Alarm::default();

@@ -31,7 +31,7 @@ impl World {
         tally_connect_cluster(rt, clients);
         tally_work(rt, clients);
         std::mem::take(&mut clients.shared.reached).into_iter().for_each(|name| rt.tally.mark(name));
-        tally_limits(rt, machines);
+        tally_limits(rt, machines, clients);
         rt.tally.passes.clone_from(&rt.aiming.passes);
         let cut_short = self.was_cut_short();
         if !cut_short && !self.cluster.oracles.has_safety_findings() {
@@ -171,8 +171,9 @@ fn was_disturbed_or_calm(rt: &Runtime) -> bool {
     rt.tally.touched_state() || rt.scenario.variations.calm
 }
 
-fn tally_limits(rt: &mut Runtime, machines: &Machines) {
-    for limit in machines.hosts.iter().flat_map(|host| host.config.settings.limits.reached()) {
+fn tally_limits(rt: &mut Runtime, machines: &Machines, clients: &Clients) {
+    let brokers = machines.hosts.iter().map(|host| &host.config.settings.limits);
+    for limit in brokers.chain([&clients.tuning.limits]).flat_map(|limits| limits.reached()) {
         rt.tally.mark(limit.name());
     }
 }

@@ -21,7 +21,7 @@ use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 pub(crate) const RECOVERY_INDEXES_SKIPPED: u64 = 1 << 40;
 
 /// The most partitions that a broker puts into one command.
-pub(crate) const PARTITIONS_PER_COMMAND_MAX: usize = 500;
+pub(crate) const PARTITIONS_PER_COMMAND_MAX: usize = crate::work_limits::WorkLimit::MovesPerCommand.server();
 
 /// The part of the metadata image for moves.
 ///

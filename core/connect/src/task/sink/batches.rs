@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 use tidelog_spi::contract::{Class, SinkRecord, TopicPartition};
 
 use super::offsets::SinkOffsets;
@@ -14,8 +15,6 @@ use crate::task::bad_records::{BadRecords, Origin};
 use crate::task::pipeline::{Pipeline, Unconverted, serialized_bytes};
 use crate::task::{Actions, End, TaskSpec};
 
-/// A batch is complete once converting its records has used this much memory.
-pub(super) const BATCH_BYTES: usize = 16 * 1024 * 1024;
 /// A bad record counts as this many times its size, because conversion may have failed only after much work.
 const BAD_RECORD_WEIGHT: usize = 64;
 
@@ -39,6 +38,7 @@ pub(in crate::task) struct Batches {
     polled_to: Vec<Progress>,
     /// The batch that the connector gets next.
     pub(super) next: Batch,
+    pub(super) limits: WorkLimits,
 }
 
 impl Batches {
@@ -48,6 +48,7 @@ impl Batches {
             unconverted: VecDeque::new(),
             polled_to: Vec::new(),
             next: Batch::default(),
+            limits: spec.client.limits.clone(),
         }
     }
 
@@ -93,7 +94,7 @@ impl Batches {
         let batch = &mut self.next;
         batch.records.reserve(self.unconverted.len());
         batch.bytes = 0;
-        while batch.bytes < BATCH_BYTES
+        while !self.limits.is_reached(WorkLimit::SinkBatchBytes, batch.bytes)
             && let Some(mut record) = self.unconverted.pop_front()
         {
             let topic = match topics.iter().find(|name| ***name == *record.topic) {

@@ -11,6 +11,7 @@ mod own_flush;
 
 use std::collections::BTreeMap;
 
+use tidelog_protocol::work_limits::WorkLimit;
 use tidelog_spi::contract::{Class, FromConnector, Refused, ToConnector, TopicPartition};
 
 use super::bad_records::BadRecords;
@@ -26,7 +27,7 @@ use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
 use crate::overrides::sink_group;
 use crate::time::{Duration, Instant};
-use batches::{BATCH_BYTES, Batch, Batches, bad_record, dead_letter, is_in, origin};
+use batches::{Batch, Batches, bad_record, dead_letter, is_in, origin};
 use idle_polls::IdlePolls;
 use offsets::{NextOffsets, SinkOffsets, partition_of};
 use own_flush::OwnFlush;
@@ -301,7 +302,9 @@ impl Sink {
     /// Returns whether the memory budget allows another batch. Dead letters, and a `Put` with a very large record, must
     /// be acknowledged first.
     fn wants_records(&self) -> bool {
-        self.batches.next.records.is_empty() && !self.bad_records.are_pending() && self.put_size.1 < 2 * BATCH_BYTES
+        self.batches.next.records.is_empty()
+            && !self.bad_records.are_pending()
+            && self.put_size.1 < 2 * self.batches.limits.get(WorkLimit::SinkBatchBytes)
     }
 
     fn may_convert(&self) -> bool {
@@ -476,7 +479,10 @@ impl Sink {
     /// Requests a flush if one is due, and commits the flushed offsets.
     fn commit(&mut self, now: Instant, actions: &mut Actions) {
         let due = match &self.own_flush {
-            Some(own_flush) => !own_flush.is_handing_over() && (self.must_flush_all() || own_flush.is_buffer_full()),
+            Some(own_flush) => {
+                !own_flush.is_handing_over()
+                    && (self.must_flush_all() || own_flush.is_buffer_full(&self.batches.limits))
+            }
             None => now >= self.flush_at || self.is_draining(),
         };
         if due && self.may_flush() {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 use tidelog_spi::contract::{Class, SinkRecord, ToConnector, TopicPartition};
 
 use super::offsets::{NextOffsets, SinkOffsets, partition_of};
@@ -14,9 +15,6 @@ use crate::client::{Consumed, Progress};
 use crate::collections::{CollectTree, VecMap};
 use crate::id::TopicId;
 use crate::task::{Actions, End};
-
-/// The task requests a flush once the sink buffers this much, which also limits what a crash repeats.
-const BUFFER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The records of one partition in one `Put`.
 #[derive(Clone, Copy, Debug)]
@@ -189,8 +187,8 @@ impl OwnFlush {
         put.iter().map(safe).collect_map()
     }
 
-    pub(super) fn is_buffer_full(&self) -> bool {
-        self.assigned.values().map(|known| known.buffered_bytes).sum::<usize>() >= BUFFER_BYTES_MAX
+    pub(super) fn is_buffer_full(&self, limits: &WorkLimits) -> bool {
+        limits.is_reached(WorkLimit::SinkBufferBytes, self.assigned.values().map(|known| known.buffered_bytes).sum())
     }
 
     /// Returns whether this attempt has ever put a record of the partition.

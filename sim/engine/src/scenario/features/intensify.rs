@@ -21,10 +21,10 @@ pub(super) fn tiered(scenario: &mut Scenario, rng: &mut Rng) {
 }
 
 pub(super) fn share_groups(scenario: &mut Scenario, rng: &mut Rng) {
-    // Retention then overtakes records that are locked or released.
+    // Retention then overtakes records that are locked or released, or that wait for their dead letters.
     for topic in scenario.topics.iter_mut().filter(|topic| topic.deletions == 0) {
-        if rng.per_mille(250) {
-            topic.kept_bytes = rng.between(4, 32) * 1024;
+        if rng.per_mille(400) {
+            topic.kept_bytes = 2_048 << rng.below(5);
         }
     }
 }

@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 use tidelog_proxy::{Input as ProxyInput, Proxy, Settings};
@@ -29,6 +28,7 @@ use super::servers::{Report, Servers};
 use super::topic_creator::TopicCreator;
 use crate::random::streams;
 use crate::scenario::{ProxySpec, SECOND, Scenario};
+use crate::workload::program::Tuning;
 use checker::{Checker, Problem};
 use consumer::Consumer;
 pub(super) use server::USERS;
@@ -48,10 +48,10 @@ const CRASHES_PER_MILLE: u64 = 120;
 const VALUES_PER_SCHEMA: u64 = 25;
 
 /// Creates the client that hosts the proxies and their callers, and the one that creates their topic.
-pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Program>> {
+pub(super) fn programs(scenario: &Scenario, tuning: &Tuning) -> Vec<Box<dyn Program>> {
     let Some(spec) = scenario.variations.proxy else { return Vec::new() };
     let stream = |part| Rng::stream(scenario.seed, &[streams::PROXY, part]);
-    let config = Config { mutants, ..client_config(scenario, CLIENT_ID, &mut stream(1)) };
+    let config = tuning.apply(client_config(scenario, CLIENT_ID, &mut stream(1)));
     let mut settings = Settings::new(config.clone());
     settings.instance_timeout = Duration::from_secs(2);
     settings.group.session = Duration::from_secs(2);

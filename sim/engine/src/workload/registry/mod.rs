@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 
 use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Subject};
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 use tidelog_registry::{DEFAULT_TOPIC, Settings};
@@ -31,6 +30,7 @@ use super::servers::{Report, Servers};
 use super::topic_creator::TopicCreator;
 use crate::random::streams;
 use crate::scenario::{RegistrySpec, SECOND, Scenario};
+use crate::workload::program::Tuning;
 use checker::{Checker, Reply, Sent};
 use final_check::{FinalCheck, Step};
 use gateway::Gateway;
@@ -48,7 +48,7 @@ const PENDING_MAX: usize = 24;
 const RETRY_BACKOFF: u64 = SECOND / 5;
 
 /// Creates the client that hosts the registries, and the one that creates their topic.
-pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Program>> {
+pub(super) fn programs(scenario: &Scenario, tuning: &Tuning) -> Vec<Box<dyn Program>> {
     let Some(spec) = scenario.variations.registry else { return Vec::new() };
     let stream = |part| Rng::stream(scenario.seed, &[streams::REGISTRY, part]);
     let mut configs = vec![
@@ -56,7 +56,7 @@ pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         ("segment.ms", (spec.compact_after / 1_000).to_string()),
         ("min.cleanable.dirty.ratio", "0.1".to_owned()),
     ];
-    let mut config = Config { mutants, ..client_config(scenario, CLIENT_ID, &mut stream(1)) };
+    let mut config = tuning.apply(client_config(scenario, CLIENT_ID, &mut stream(1)));
     if spec.tombstone_retention > 0 {
         configs.push(("delete.retention.ms", (spec.tombstone_retention / 1_000).to_string()));
         // A reader must be able to read the whole topic within that time.

@@ -13,21 +13,20 @@ mod writer;
 
 use std::sync::Arc;
 
-use tidelog_client::Config;
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 
 use super::program::{Program, client_config};
 use crate::random::streams;
 use crate::scenario::Scenario;
+use crate::workload::program::Tuning;
 pub(super) use setup::{CLIENT_ID, SERVER_USER, USERS};
 
 /// Creates the client that hosts the servers and their callers, the writer and the verifier.
-pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Program>> {
+pub(super) fn programs(scenario: &Scenario, tuning: &Tuning) -> Vec<Box<dyn Program>> {
     let Some(spec) = scenario.variations.sql else { return Vec::new() };
     let stream = |part| Rng::stream(scenario.seed, &[streams::SQL, part]);
     let config = |name, part| client_config(scenario, name, &mut stream(part));
-    let setup = Arc::new(setup::Setup::new(scenario, spec, Config { mutants, ..config(CLIENT_ID, 1) }, stream(2)));
+    let setup = Arc::new(setup::Setup::new(scenario, spec, tuning.apply(config(CLIENT_ID, 1)), stream(2)));
     vec![
         Box::new(callers::Callers::new(Arc::clone(&setup), stream(3), stream(4))),
         writer::workload(Arc::clone(&setup), config("sql-writer", 5), stream(6)),

@@ -93,7 +93,12 @@ impl Setup {
         config.bootstrap.clone_from(&self.client.bootstrap);
         tidelog_sql_connect::register(config.registry_mut()).expect("the class names are distinct");
         let request_timeout = Duration::from_secs(2);
-        let client = Config { mutants: self.client.mutants, request_timeout, ..config.client(seed) };
+        let client = Config {
+            mutants: self.client.mutants,
+            limits: self.client.limits.clone(),
+            request_timeout,
+            ..config.client(seed)
+        };
         Worker::new(&config, &[], &[], &client, name).expect("a distributed worker has no offsets file")
     }
 }

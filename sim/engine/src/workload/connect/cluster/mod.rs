@@ -25,13 +25,13 @@ mod workers;
 use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_connect::RestResponse;
 use tidelog_properties::{DetailedViolation, Details, Subject};
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 
 use crate::disturbances::Rule;
 use crate::random::streams;
 use crate::scenario::{ConnectClusterSpec, SECOND, Scenario};
 use crate::workload::history::ConnectEvent;
+use crate::workload::program::Tuning;
 use crate::workload::program::{Program, WorkloadContext, client_config, conn_of};
 use crate::workload::topic_names::ROWS_TOPIC;
 use connections::WORKERS_MAX;
@@ -63,10 +63,10 @@ const DOWNTIME_AFTER_DENIAL: u64 = SECOND / 2;
 pub(in crate::workload) fn programs(
     scenario: &Scenario,
     spec: ConnectClusterSpec,
-    mutants: Mutants,
+    tuning: &Tuning,
 ) -> [Box<dyn Program>; 2] {
     let stream = |part| Rng::stream(scenario.seed, &[streams::CONNECT_CLUSTER, part]);
-    let setup = Setup::new(scenario, spec, mutants);
+    let setup = Setup::new(scenario, spec, tuning);
     let config = client_config(scenario, "connect-observer", &mut stream(1));
     let cluster = Cluster {
         config: Config { client_id: CLIENT_ID.to_owned(), ..config.clone() },

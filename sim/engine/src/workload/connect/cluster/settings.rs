@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde_json::Value as Json;
 use tidelog_connect::{Settings, WorkerConfig};
 use tidelog_properties::connect::Config;
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::Duration;
 
 use super::connectors::{Model, ROW_BYTES_MAX, Role, SETTINGS, Systems};
 use super::{CONFIG_TOPIC, GROUP, OFFSETS_TOPIC, ROWS_TOPIC, STATUS_TOPIC, TOPIC_PARTITIONS};
 use crate::scenario::{ConnectClusterSpec, Scenario, TransactionBoundary};
 use crate::workload::connect::{SHARED_SINK_SETTINGS, converters};
+use crate::workload::program::Tuning;
 use crate::workload::shared_topics::sink_topics;
 
 pub(super) const SOURCE: &str = "source";
@@ -39,7 +39,7 @@ pub(super) struct Setup {
     pub(super) shared_topics: Vec<String>,
     /// The value converter with its settings, if it uses the schema registries.
     pub(super) converter: Option<String>,
-    mutants: Mutants,
+    tuning: Tuning,
 }
 
 pub(super) fn role(connector: &str) -> Role {
@@ -69,7 +69,7 @@ pub(super) fn parse_config(config: &Json) -> Option<Config> {
 }
 
 impl Setup {
-    pub(super) fn new(scenario: &Scenario, spec: ConnectClusterSpec, mutants: Mutants) -> Self {
+    pub(super) fn new(scenario: &Scenario, spec: ConnectClusterSpec, tuning: &Tuning) -> Self {
         let has_broker_fault = scenario.variations.lasting_fault.is_some();
         let converter = converters::setting(scenario);
         // The records of the other workloads have no schema id.
@@ -82,7 +82,7 @@ impl Setup {
             has_broker_fault,
             shared_topics,
             converter,
-            mutants,
+            tuning: tuning.clone(),
         }
     }
 
@@ -137,7 +137,7 @@ impl Setup {
         for role in [Role::Source, Role::Sink, Role::Idle].into_iter().filter(|role| self.has_class(worker, *role)) {
             config.registry_mut().register(Model::class(role, &self.systems)).expect("the class names are distinct");
         }
-        let mut client = tidelog_client::Config { mutants: self.mutants, ..config.client(seed) };
+        let mut client = self.tuning.apply(config.client(seed));
         if self.spec.request_timeout > 0 {
             client.request_timeout = Duration::from_micros(self.spec.request_timeout);
         }

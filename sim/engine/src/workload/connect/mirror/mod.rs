@@ -13,11 +13,11 @@ mod settings;
 mod verifier;
 mod writer;
 
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 
 use crate::random::streams;
 use crate::scenario::Scenario;
+use crate::workload::program::Tuning;
 use crate::workload::program::{Program, client_config};
 use crate::workload::shared_topics::workload_topics;
 use crate::workload::topic_names::MIRRORED_TOPIC;
@@ -45,14 +45,14 @@ fn source_topics(scenario: &Scenario) -> Vec<String> {
 }
 
 /// Creates the client that hosts the workers, the writer of the mirror's own topic, and the verifier.
-pub(in crate::workload) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Program>> {
+pub(in crate::workload) fn programs(scenario: &Scenario, tuning: &Tuning) -> Vec<Box<dyn Program>> {
     let Some(spec) = scenario.variations.mirror else { return Vec::new() };
     let client = |name, nth| {
         let mut rng = Rng::stream(scenario.seed, &[streams::MIRROR, nth]);
         (client_config(scenario, name, &mut rng), rng)
     };
     vec![
-        Box::new(host::Host::new(settings::Setup::new(scenario, spec, mutants), client(CLIENT_ID, 1))),
+        Box::new(host::Host::new(settings::Setup::new(scenario, spec, tuning), client(CLIENT_ID, 1))),
         writer::workload(scenario, spec, client("mirror-writer", 2)),
         verifier::workload(scenario, spec, client("mirror-verifier", 3)),
     ]

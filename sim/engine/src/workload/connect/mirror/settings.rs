@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use tidelog_connect::{Settings, TargetState, Worker, WorkerConfig};
-use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
 use super::{ALIAS, WORKER_GROUP, source_topics};
 use crate::scenario::{MirrorSpec, Scenario};
+use crate::workload::program::Tuning;
 
 /// The names of the connectors, which are also parts of their class names.
 pub(super) const CONNECTORS: [&str; 2] = ["Source", "Checkpoint"];
@@ -22,7 +22,7 @@ pub(super) struct Setup {
     servers: String,
     replicas: u32,
     topics: String,
-    mutants: Mutants,
+    tuning: Tuning,
 }
 
 fn read(lines: &[String]) -> Settings {
@@ -30,7 +30,7 @@ fn read(lines: &[String]) -> Settings {
 }
 
 impl Setup {
-    pub(super) fn new(scenario: &Scenario, spec: MirrorSpec, mutants: Mutants) -> Self {
+    pub(super) fn new(scenario: &Scenario, spec: MirrorSpec, tuning: &Tuning) -> Self {
         let servers: Vec<String> = (1..=scenario.brokers).map(|node| format!("broker-{node}:9092")).collect();
         Self {
             spec,
@@ -38,7 +38,7 @@ impl Setup {
             servers: servers.join(","),
             replicas: scenario.brokers.min(3),
             topics: source_topics(scenario).join(","),
-            mutants,
+            tuning: tuning.clone(),
         }
     }
 
@@ -120,7 +120,7 @@ impl Setup {
         assert!(unknown.is_empty(), "the worker ignores {unknown:?}");
         tidelog_mirror::register(config.registry_mut()).expect("the class names are distinct");
         let request_timeout = Duration::from_secs(2);
-        let client = tidelog_client::Config { mutants: self.mutants, request_timeout, ..config.client(rng.next_u64()) };
+        let client = tidelog_client::Config { request_timeout, ..self.tuning.apply(config.client(rng.next_u64())) };
         let connectors = CONNECTORS.iter().map(|name| {
             let lines: Vec<_> = self.connector(name, rng).iter().map(|(key, value)| format!("{key}={value}")).collect();
             (config.read_connector(&read(&lines)).expect("the connector config is valid").0, TargetState::Started)

@@ -1,15 +1,15 @@
-//! The fixed sizes at which a broker splits its work, queues it, or stops reading.
+//! The fixed sizes at which a broker, a client or a service splits its work, queues it, or stops reading.
 //!
-//! None of them changes a result, so brokers need not agree on them. A simulated cluster is too small to reach the
+//! None of them changes a result, so processes need not agree on them. A simulated cluster is too small to reach the
 //! server's values. The simulator therefore lowers them, and reports the limits that no run has reached.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-/// Defines each limit with its name, the server's value and the lowest value at which a broker still works.
+/// Defines each limit with its name, the server's value and the lowest value at which tidelog still works.
 macro_rules! limits {
     ($($(#[$doc:meta])* $variant:ident = $name:literal, $server:expr, $lowest:expr;)*) => {
         /// A limit on work.
@@ -31,7 +31,7 @@ limits! {
     /// The bytes of records after which a step takes no further input.
     StepBytes = "step-bytes", MIB, 256;
     /// The payload of one envelope. A larger message is sent alone.
-    EnvelopeBytes = "envelope-bytes", tidelog_protocol::limits::ENVELOPE_PAYLOAD_BYTES_MAX, 512;
+    EnvelopeBytes = "envelope-bytes", crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX, 512;
     /// The size from which a message is worth checking for repetitions, and too large for the control lane.
     LargeMessageBytes = "large-message-bytes", 4 * KIB, 200;
     /// The bytes in an envelope of the data lane. A larger message is sent alone.
@@ -41,7 +41,7 @@ limits! {
     /// The bytes that wait in each lane of a link.
     LinkBytes = "link-bytes", 64 * MIB, 2 * KIB;
     /// The pending requests at which a broker stops reading from a connection.
-    ConnectionRequests = "connection-requests", tidelog_protocol::limits::CONNECTION_REQUESTS_MAX, 2;
+    ConnectionRequests = "connection-requests", crate::limits::CONNECTION_REQUESTS_MAX, 2;
     /// The bytes of pending Produce requests that even an idle connection may have.
     ConnectionBytes = "connection-bytes", 2 * MIB, 512;
     /// The append messages in flight to one member of a Raft group.
@@ -51,7 +51,7 @@ limits! {
     /// The controller commands that a broker has sent and not yet seen applied.
     CommandsInFlight = "commands-in-flight", 200, 1;
     /// The partitions in one command that begins or ends moves.
-    MovesPerCommand = "moves-per-command", crate::controller::moves::PARTITIONS_PER_COMMAND_MAX, 1;
+    MovesPerCommand = "moves-per-command", 500, 1;
     /// The leadership transfers that a broker begins at a time.
     TransfersPerRound = "transfers-per-round", 500, 1;
     /// The partitions about which a broker asks its peers at a time, for a forced recovery.
@@ -108,9 +108,43 @@ limits! {
     AuditedSegments = "audited-segments", 64, 1;
     /// The downloads from the object store that are in flight.
     RemoteDownloads = "remote-downloads", 16, 1;
+    /// The bytes of batches in a client's Produce request. A larger batch is sent alone.
+    ProduceBytes = "produce-bytes", MIB, 128;
+    /// The memory of a Fetch response's records above which a client decodes no further batch, and fetches it again.
+    DecodedBytes = "decoded-bytes", 128 * MIB, KIB;
+    /// The memory that the conversion of one batch for a sink may use.
+    SinkBatchBytes = "sink-batch-bytes", 16 * MIB, 512;
+    /// The bytes in a sink's own buffers at which its task requests a flush. That also limits what a crash repeats.
+    SinkBufferBytes = "sink-buffer-bytes", 256 * MIB, 512;
+    /// The size above which a standalone worker compacts its offsets file, if that is mostly obsolete.
+    OffsetsFileBytes = "offsets-file-bytes", MIB, 256;
+    /// The bytes of request bodies after which no further request joins a write to Connect's config topic.
+    ConfigWriteBytes = "config-write-bytes", 4 * MIB, 1;
+    /// The records of one poll of the mirror: few enough to stay in the CPU's cache.
+    MirrorPollRecords = "mirror-poll-records", 2_000, 2;
+    /// The offset syncs in flight at which the mirror stops reading.
+    SyncsInFlight = "syncs-in-flight", 20_000, 2;
+    /// The uncommitted copies at which the mirror stops reading.
+    UncommittedCopies = "uncommitted-copies", 500_000, 32;
+    /// The bytes after which a write of the schema registry takes no further request.
+    RegistryWriteBytes = "registry-write-bytes", 4 * MIB, 1;
+    /// The records that a query processes before it yields.
+    QueryRecords = "query-records", 1_000, 1;
+    /// The bytes of results and changes at which a step of a query ends.
+    QueryStepBytes = "query-step-bytes", 4 * MIB, 256;
+    /// The bytes of the records that wait in a query, over all its partitions.
+    QueryInputBytes = "query-input-bytes", 8 * MIB, 256;
+    /// The left rows that a foreign-key join updates at a time, after their right row has changed.
+    JoinedRows = "joined-rows", 32, 1;
+    /// The rows that a query reads at a time to fill its cache.
+    PreloadedRows = "preloaded-rows", 64, 1;
+    /// The timers that a query reads from its state at a time. It keeps up to twice as many in memory.
+    QueryTimers = "query-timers", 512, 1;
+    /// The bytes of a changelog that a restore writes to the store at a time.
+    RestoredBytes = "restored-bytes", 16 * MIB, 256;
+    /// The bytes of committed steps at which a query writes them to its store without delay.
+    UnflushedBytes = "unflushed-bytes", 16 * MIB, 512;
 }
-
-const _: () = assert!(TABLE.len() <= u64::BITS as usize, "each limit has a bit in `Changed::reached`");
 
 impl WorkLimit {
     /// Returns the name under which reports list the limit.
@@ -132,8 +166,8 @@ impl WorkLimit {
 #[derive(Debug)]
 struct Changed {
     values: Vec<usize>,
-    /// A bit for each limit that was reached. No decision reads it.
-    reached: AtomicU64,
+    /// Whether each limit was reached. No decision reads this.
+    reached: [AtomicBool; TABLE.len()],
 }
 
 /// The value of each [`WorkLimit`]. The default has the server's values, and records nothing.
@@ -152,13 +186,13 @@ impl WorkLimits {
     /// Returns limits with other values. They and their clones record which limits are reached.
     pub fn new(value: &dyn Fn(WorkLimit) -> usize) -> Self {
         let values = WorkLimit::ALL.iter().map(|limit| value(*limit).max(limit.lowest())).collect();
-        Self(Some(Arc::new(Changed { values, reached: AtomicU64::new(0) })))
+        Self(Some(Arc::new(Changed { values, reached: [const { AtomicBool::new(false) }; _] })))
     }
 
     /// Returns the limits that were reached so far.
     pub fn reached(&self) -> impl Iterator<Item = WorkLimit> {
-        let bits = self.0.as_ref().map_or(0, |changed| changed.reached.load(Ordering::Relaxed));
-        WorkLimit::ALL.iter().copied().filter(move |limit| bits & (1 << *limit as u32) != 0)
+        let flags = self.0.iter().flat_map(|changed| &changed.reached);
+        WorkLimit::ALL.iter().zip(flags).filter(|(_, flag)| flag.load(Ordering::Relaxed)).map(|(limit, _)| *limit)
     }
 
     /// Returns the value of a limit.
@@ -169,7 +203,7 @@ impl WorkLimits {
 
     /// Returns whether `used` is at or above a limit.
     #[inline]
-    pub(crate) fn is_reached(&self, limit: WorkLimit, used: usize) -> bool {
+    pub fn is_reached(&self, limit: WorkLimit, used: usize) -> bool {
         let is_reached = used >= self.get(limit);
         if is_reached {
             self.note_reached(limit);
@@ -178,25 +212,25 @@ impl WorkLimits {
     }
 
     /// Records that a limit is reached, if other code has compared it.
-    pub(crate) fn note_reached(&self, limit: WorkLimit) {
+    pub fn note_reached(&self, limit: WorkLimit) {
         if let Some(changed) = &self.0 {
-            changed.reached.fetch_or(1 << limit as u32, Ordering::Relaxed);
+            changed.reached[limit as usize].store(true, Ordering::Relaxed);
         }
     }
 
     /// Returns whether `used` is above a limit.
     #[inline]
-    pub(crate) fn is_exceeded(&self, limit: WorkLimit, used: usize) -> bool {
+    pub fn is_exceeded(&self, limit: WorkLimit, used: usize) -> bool {
         self.is_reached(limit, used.saturating_sub(1))
     }
 
     /// Returns as much of `wanted` as a limit allows.
-    pub(crate) fn cap(&self, limit: WorkLimit, wanted: usize) -> usize {
+    pub fn cap(&self, limit: WorkLimit, wanted: usize) -> usize {
         if self.is_reached(limit, wanted) { self.get(limit) } else { wanted }
     }
 
     /// Returns as many of `items` as a limit allows.
-    pub(crate) fn take<I: Iterator>(&self, limit: WorkLimit, items: I) -> impl Iterator<Item = I::Item> {
+    pub fn take<I: Iterator>(&self, limit: WorkLimit, items: I) -> impl Iterator<Item = I::Item> {
         let mut count = 0;
         items.take(self.get(limit)).inspect(move |_| {
             count += 1;
