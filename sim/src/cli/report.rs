@@ -123,7 +123,7 @@ pub(crate) fn unreached(seeds: u64, occurred: impl Fn(&str) -> bool) -> String {
         if is_listed { format!("{heading}: {}\n", names.join(", ")) } else { String::new() }
     };
     line("situations that never occurred", tidelog_broker::coverage::ALL.to_vec())
-        + &line("defensive branches that no seed reached", Tally::defensive_branches().collect())
+        + &line("defensive branches that no run reached", Tally::defensive_branches().collect())
         + &line("limits that no run reached", Tally::limits().collect())
 }
 

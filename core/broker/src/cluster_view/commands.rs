@@ -143,7 +143,9 @@ mod tests {
     fn command_beyond_the_limit_is_sent_when_an_earlier_one_is_applied() {
         let origin = |sequence| Origin { node: NodeId(1), boot: 1, sequence };
         let command = |sequence| Command::AllocateProducerIds(AllocateProducerIds { origin: origin(sequence) });
-        let (mut commands, now, last) = (Commands::default(), Instant(0), WorkLimit::CommandsInFlight.server() as u64);
+        let mut commands = Commands::default();
+        let now = Instant(0);
+        let last = WorkLimit::CommandsInFlight.server() as u64;
         for sequence in 0..=last {
             commands.submit(&command(sequence), Purpose::RenewReplicas, now, Instant(u64::MAX));
         }

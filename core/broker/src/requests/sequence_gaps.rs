@@ -195,6 +195,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn earlier_batch_that_is_proposed_late_is_no_resend() {
+        let mut gaps = SequenceGaps::default();
+        gaps.rejected(PARTITION, batch(2, 8), NOT_LEADER, true);
+        assert_eq!(gap_error(&mut gaps, batch(1, 7)), None);
+        assert_eq!(gap_error(&mut gaps, batch(3, 9)), Some(NOT_LEADER));
+    }
+
     /// A batch with a fatal error is not resent, so the gap behind it is real.
     #[test]
     fn only_retriable_errors_propagate_to_later_batches() {
