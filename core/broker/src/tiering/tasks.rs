@@ -256,6 +256,10 @@ impl Tasks {
 
     /// Ends a verification that has found `object` missing or damaged, and has its segment uploaded again.
     fn upload_again(&mut self, id: TaskId, group: RaftGroupId, offsets: Range<Offset>, object: &str, cx: &mut Cx<'_>) {
+        // Retention may have deleted the segment since the verification began.
+        if cx.replicas.get(group).is_some_and(|replica| offsets.end <= replica.machine.log.log_start()) {
+            return self.end(id);
+        }
         self.repeats.record(group, offsets.start, object, cx);
         if self.rounds.is_enabled {
             // No leader then verifies the segment before its upload has succeeded and has been counted.

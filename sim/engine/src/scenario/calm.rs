@@ -15,7 +15,10 @@ pub(super) fn draw_calm(scenario: &mut Scenario) {
     let needs_faults = |feature: &Feature| {
         matches!(feature, Feature::Corruption | Feature::Damage | Feature::SizedDisks | Feature::LastingFault)
     };
-    let may_be_calm = scenario.is_focused() && !scenario.older && !scenario.focus().iter().any(needs_faults);
+    // The only founder of a cluster that grows rightly warns that it lacks `--join`.
+    let founds_alone = scenario.variations.scaling.is_some() && scenario.founders().len() == 1;
+    let may_be_calm =
+        scenario.is_focused() && !scenario.older && !founds_alone && !scenario.focus().iter().any(needs_faults);
     if !may_be_calm || !Rng::stream(scenario.seed, &[streams::CALM]).per_mille(CALM_PER_MILLE) {
         return;
     }
@@ -30,11 +33,12 @@ pub(super) fn draw_calm(scenario: &mut Scenario) {
     scenario.variations.retention = None;
     scenario.variations.stubborn_clients = false;
     scenario.variations.transactions.iter_mut().for_each(|spec| spec.clock_shift = false);
-    // The brokers create the topic for dead letters themselves, so it is never missing.
+    // The brokers create the topic for dead letters themselves, so it is never missing. A letter cannot copy a record
+    // that retention has deleted.
     let dead_letters = scenario.variations.share_group.iter_mut().flat_map(|spec| &mut spec.dead_letters);
-    dead_letters.for_each(|spec| spec.partitions = 0);
+    dead_letters.for_each(|spec| (spec.partitions, spec.copies) = (0, false));
     scenario.sizes.producers = super::raw::producers_max();
-    scenario.groups.iter_mut().for_each(|group| group.strays = 0);
+    scenario.groups.iter_mut().for_each(|group| (group.strays, group.sleeps) = (0, 0));
     scenario.variations.consumer_protocol.iter_mut().for_each(|spec| spec.misbehaviour = 0);
     scenario.variations.backups.iter_mut().for_each(|spec| spec.errors = 0);
 }

@@ -51,6 +51,8 @@ struct Operator {
     /// After so many more responses of brokers and of the store, the command is suspended until `suspended_until`.
     suspends_after: Option<u64>,
     suspended_until: u64,
+    /// Whether commands may be suspended and interrupted.
+    is_disturbed: bool,
     is_draining: bool,
     needs_backup: bool,
 }
@@ -72,6 +74,7 @@ pub(super) fn programs(scenario: &Scenario) -> impl Iterator<Item = Box<dyn Prog
             mishaps: BTreeMap::new(),
             suspends_after: None,
             suspended_until: 0,
+            is_disturbed: !scenario.variations.calm,
             is_draining: false,
             needs_backup: nth == 0,
         }) as Box<dyn Program>)
@@ -83,7 +86,7 @@ impl Operator {
         let mut host = self.host.clone();
         let shared = &mut cx.shared.backups;
         // A command that overlaps a suspended one is not suspended too.
-        let may_suspend = cx.now >= shared.overlap_until;
+        let may_suspend = self.is_disturbed && cx.now >= shared.overlap_until;
         if !self.is_draining && self.rng.per_mille(if may_suspend { 400 } else { 250 }) {
             self.suspends_after = (may_suspend && self.rng.per_mille(700)).then(|| self.rng.between(1, 8));
             let keep = Some(Duration(self.rng.below(8 * SECOND)));
@@ -204,7 +207,7 @@ impl Program for Operator {
             return;
         }
         // The command is interrupted, and its pins are left to their lease.
-        self.command.take_if(|_| !self.is_draining && self.rng.per_mille(2));
+        self.command.take_if(|_| self.is_disturbed && !self.is_draining && self.rng.per_mille(2));
         let is_due = if self.is_draining {
             self.needs_backup
         } else {

@@ -20,6 +20,8 @@ use crate::world::runtime::Runtime;
 
 /// The most journal writes allowed after the final reads. No records are produced, but leaders may still change.
 const CLOSING_WRITES_MAX: u64 = 200;
+/// Each replica may add the writes of one return to its preferred leader: a vote, an entry and its commit.
+const WRITES_PER_TRANSFER: u64 = 3;
 /// A broker counts as idle after this many microseconds without a journal write.
 const IDLE_AFTER: u64 = SECOND;
 /// Time after its start within which a broker must have scrubbed all its files, in microseconds. Runs write little
@@ -91,9 +93,10 @@ pub(crate) fn audit(rt: &Runtime, machines: &Machines, clients: &Clients, oracle
             continue;
         }
         let writes = host.journal_writes - host.explained_journal_writes;
-        if writes > CLOSING_WRITES_MAX {
+        let writes_max = CLOSING_WRITES_MAX + WRITES_PER_TRANSFER * audit.groups.len() as u64;
+        if writes > writes_max {
             let details = Details::new(
-                format!("at most {CLOSING_WRITES_MAX} journal writes after the final reads"),
+                format!("at most {writes_max} journal writes after the final reads"),
                 format!("{writes} writes"),
             );
             report_restless_journal(&mut oracles.findings, rt.now, node, details);

@@ -84,10 +84,14 @@ impl BitFlips {
         let applied = memory.applied();
         let is_applied = applied.clone().count() > 4 && self.rng.per_mille(700);
         let index = if is_applied { Index(self.rng.between(applied.start, applied.end - 1)) } else { newest };
+        // Otherwise the followers' copies may exist already, and only a consumer would verify the leader's.
+        if !is_applied && sent_copies(effects, group, index).next().is_none() {
+            return;
+        }
         let skipped = if is_applied { 0 } else { BEFORE_MAGIC };
         let Some(data) = memory.damage(index, &mut |batch| flip(&mut self.rng, &mut batch[skipped..])) else { return };
         if !is_applied {
-            replace_in_envelopes(effects, group, index, &data);
+            sent_copies(effects, group, index).for_each(|copy| *copy = data.clone());
         }
         let interval = rt.scenario.variations.bit_flips.unwrap_or_default().memory;
         self.next_in_memory = rt.now.saturating_add(pause(&mut self.rng, interval));
@@ -108,16 +112,17 @@ pub(super) fn flip(rng: &mut Rng, bytes: &mut [u8]) {
     bytes[rng.below(bytes.len() as u64) as usize] ^= 1 << rng.below(8);
 }
 
-fn replace_in_envelopes(effects: &mut Effects, group: RaftGroupId, index: Index, data: &bytes::Bytes) {
-    for effect in &mut effects.effects {
-        let Effect::Send { envelope, .. } = effect else { continue };
-        for GroupMessage { raft, .. } in envelope.messages.iter_mut().filter(|message| message.group == group) {
-            let position = index.0.checked_sub(raft.index.0 + 1);
-            if let Some(entry) = position.and_then(|at| raft.entries.get_mut(at as usize)) {
-                entry.data = data.clone();
-            }
-        }
-    }
+/// Returns the data of an entry in each message of a step that has it.
+fn sent_copies(effects: &mut Effects, group: RaftGroupId, index: Index) -> impl Iterator<Item = &mut bytes::Bytes> {
+    let envelopes = effects.effects.iter_mut().filter_map(|effect| match effect {
+        Effect::Send { envelope, .. } => Some(envelope),
+        _ => None,
+    });
+    let messages = envelopes.flat_map(|envelope| &mut envelope.messages).filter(move |message| message.group == group);
+    messages.filter_map(move |GroupMessage { raft, .. }| {
+        let position = index.0.checked_sub(raft.index.0 + 1)?;
+        Some(&mut raft.entries.get_mut(position as usize)?.data)
+    })
 }
 
 /// Returns whether `read` equals `sent`, except that appends may lack their last entries.
