@@ -63,7 +63,7 @@ fn run_all(args: &TestArgs) -> Result<(), CommandError> {
     let mut passed = 0;
     let mut failed = 0;
     for (file, case) in &cases {
-        let outcome = case.is_enabled().then(|| case.run(options));
+        let outcome = case.is_enabled().then(|| case.run(options.clone()));
         passed += usize::from(result(outcome.as_ref()) == "passed");
         failed += usize::from(result(outcome.as_ref()) == "failed");
         if args.json { print_json(file, case, outcome)? } else { print_result(file, case, outcome.as_ref())? }
