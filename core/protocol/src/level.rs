@@ -92,6 +92,10 @@ impl FeatureLevel {
     pub const DEAD_LETTERS: Self = Self(16);
     /// The first level with outlines in the journal, checksums on envelopes and replicated retention defaults.
     pub const LAST_COPY: Self = Self(17);
+    /// The first level at which ACLs can be created for address ranges (KIP-1276).
+    pub const ACL_RANGES: Self = Self(17);
+    /// The last level at which a secured broker runs although its operator has not chosen how to protect its peer port.
+    pub const LAST_WITHOUT_PEER_TLS_CHOICE: Self = Self(16);
 
     /// Returns the formats written at this level.
     ///

@@ -1,6 +1,7 @@
 //! `tidelog acl`: manages ACLs, with the flags of Kafka's `kafka-acls.sh`.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io::Write as _;
 use std::net::IpAddr;
 
@@ -12,7 +13,7 @@ use tidelog_protocol::security::AclOperation::{
     self, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     TwoPhaseCommit, Write,
 };
-use tidelog_protocol::security::{AclPermission, CLUSTER_RESOURCE, PatternType, ResourceType};
+use tidelog_protocol::security::{AclHost, AclPermission, CLUSTER_RESOURCE, PatternType, ResourceType};
 
 use super::client::{ClientArgs, print_json, request, run_security};
 use super::error::CommandError;
@@ -80,10 +81,10 @@ struct RuleArgs {
     /// Deny this principal; can be repeated
     #[arg(long, value_name = "User:NAME", value_parser = principal, conflicts_with_all = ["producer", "consumer"])]
     deny_principal: Vec<String>,
-    /// Allow only from this IP address; can be repeated
+    /// Allow only from this IP address, or from a range such as 10.0.0.0/8; can be repeated
     #[arg(long, value_name = "IP", default_value = "*", value_parser = host, requires = "allow_principal")]
     allow_host: Vec<String>,
-    /// Deny only from this IP address; can be repeated
+    /// Deny only from this IP address, or from a range such as 10.0.0.0/8; can be repeated
     #[arg(long, value_name = "IP", default_value = "*", value_parser = host, requires = "deny_principal")]
     deny_host: Vec<String>,
     /// Select Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, IdempotentWrite,
@@ -116,14 +117,14 @@ fn principal(text: &str) -> Result<String, String> {
     }
 }
 
-/// Brokers compare addresses as text, so an IPv6 address is written without `::`, as Java prints it.
-fn host(text: &str) -> Result<String, &'static str> {
-    match text.parse().map(|address: IpAddr| address.to_canonical()) {
-        Ok(IpAddr::V6(address)) => Ok(address.segments().map(|it| format!("{it:x}")).join(":")),
-        Ok(address) => Ok(address.to_string()),
-        Err(_) if text == "*" => Ok(text.to_owned()),
-        Err(_) => Err("expected an IP address or '*': ACLs match neither host names nor subnets"),
-    }
+/// Filters compare hosts as text, so an IPv6 address is written without `::`, as Java prints it. An invalid host is
+/// kept, so that an ACL that has one can be removed.
+fn host(text: &str) -> Result<String, Infallible> {
+    Ok(match text.parse() {
+        Ok(AclHost::Address(IpAddr::V6(address))) => address.segments().map(|it| format!("{it:x}")).join(":"),
+        Ok(AclHost::Address(address)) => address.to_string(),
+        _ => text.to_owned(),
+    })
 }
 
 fn pattern_type(text: &str) -> Result<PatternType, &'static str> {
@@ -209,6 +210,7 @@ fn check_effective(acl: &Acl) -> Result<(), String> {
         ResourceType::TransactionalId => &[All, Write, Describe, TwoPhaseCommit],
         _ => &[All, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, IdempotentWrite, ClusterAction],
     };
+    acl.host.parse::<AclHost>().map_err(|reason| format!("invalid host {:?}: {reason}", acl.host))?;
     let (kind, name) = (acl.resource_type.name(), &acl.resource_name);
     let is_wildcard = name == "*" && acl.pattern_type == PatternType::Literal;
     if !matches!(acl.pattern_type, PatternType::Literal | PatternType::Prefixed) {

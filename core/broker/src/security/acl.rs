@@ -6,7 +6,7 @@ use tidelog_protocol::security::{AclOperation, AclPermission, CLUSTER_RESOURCE, 
 
 use super::NAME_BYTES_MAX;
 
-/// The resource name or host that matches all others.
+/// The resource name that matches all others.
 pub(crate) const WILDCARD: &str = "*";
 
 /// The numbers of a resource type, a pattern type, an operation and a permission, as a request carries them.

@@ -1,13 +1,11 @@
 //! Decides whether a client may perform an operation, by the rules of Kafka's StandardAuthorizer (KIP-801).
 
-use core::net::IpAddr;
-
 use tidelog_protocol::security::AclOperation::{
     self, All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use tidelog_protocol::security::{AclPermission, PatternType, ResourceType};
+use tidelog_protocol::security::{AclHost, AclPermission, PatternType, ResourceType};
 
-use super::acl::{Acl, WILDCARD};
+use super::acl::Acl;
 use super::acl_table::{AclTable, ByPrincipal};
 use super::host::{Identity, SecuritySettings};
 use crate::mutants::{Mutant, Mutants};
@@ -28,13 +26,9 @@ impl Session {
         self.identity.principal.split_once(':').map_or(&self.identity.principal, |(_, name)| name)
     }
 
-    /// Compares addresses by value, because an IPv6 address has several spellings.
+    /// An ACL that an earlier release has stored may have an invalid host, which matches no client.
     fn is_from(&self, host: &str) -> bool {
-        let parse = |text: &str| {
-            let address = text.trim_matches(['[', ']']).split('%').next()?;
-            Some(address.parse::<IpAddr>().ok()?.to_canonical())
-        };
-        host == WILDCARD || host == self.host || parse(host).is_some_and(|address| parse(&self.host) == Some(address))
+        host.parse().is_ok_and(|host: AclHost| host.matches(&self.host))
     }
 }
 
@@ -125,5 +119,19 @@ mod tests {
         assert!(from("[::ffff:127.0.0.2]").is_from("127.0.0.2"));
         assert!(!from("127.0.0.1").is_from("127.0.0.2"));
         assert!(!from("client").is_from("localhost"));
+    }
+
+    #[test]
+    fn range_matches_from_its_first_to_its_last_address_in_its_own_family() {
+        for (range, inside, outside) in [
+            ("10.1.2.3/23", ["10.1.2.0", "10.1.3.255"], ["10.1.1.255", "10.1.4.0"]),
+            ("10.0.0.1/32", ["10.0.0.1", "[::ffff:10.0.0.1]"], ["10.0.0.0", "[::a00:1]"]),
+            ("0.0.0.0/0", ["1.0.0.0", "255.255.255.255"], ["[::1]", "client"]),
+            ("fe80::/10", ["[fe80::%2]", "[febf:ffff::1]"], ["[fe7f::1]", "[fec0::]"]),
+            ("::/0", ["[::1]", "[ffff::]"], ["10.0.0.1", "[::ffff:10.0.0.1]"]),
+        ] {
+            let matches = |host: &str| Session { host: host.to_owned(), ..Session::default() }.is_from(range);
+            assert_eq!((inside.map(matches), outside.map(matches)), ([true; 2], [false; 2]), "{range}");
+        }
     }
 }

@@ -1,11 +1,12 @@
 //! DescribeAcls, CreateAcls and DeleteAcls (KIP-140).
 
-use tidelog_protocol::security::AclOperation;
+use tidelog_protocol::security::{AclHost, AclOperation};
 
 use super::{Alteration, error_fields, invalid};
 use crate::controller::image::Rejection;
 use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, ResponseBody};
+use crate::level::FeatureLevel;
 use crate::requests::audit::{self, CLUSTER};
 use crate::requests::{Caller, Cx};
 use crate::security::SecurityOutcome;
@@ -23,6 +24,18 @@ fn check_enabled(cx: &Cx<'_>) -> Result<(), Rejection> {
     let message = "No Authorizer is configured on the broker. Set authorizer.class.name to \
                    org.apache.kafka.metadata.authorizer.StandardAuthorizer.";
     Err(Rejection::new(ErrorCode::SecurityDisabled, message))
+}
+
+/// Refuses a new ACL that would not be enforced. [`Acl::parse`] cannot, because it also reads the stored ones.
+fn check_host(cx: &Cx<'_>, host: &str) -> Result<(), Rejection> {
+    let parsed: AclHost = host.parse().map_err(|reason| invalid(format!("Invalid host {host:?}: {reason}.")))?;
+    let level = cx.view.image().map_or(FeatureLevel::FIRST, |image| image.level());
+    // A broker of the previous release would ignore the ACL.
+    if matches!(parsed, AclHost::Range { .. }) && level < FeatureLevel::ACL_RANGES {
+        let message = level.too_low_for("Address ranges in ACLs", FeatureLevel::ACL_RANGES);
+        return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
+    }
+    Ok(())
 }
 
 fn filter(cx: &Cx<'_>, codes: Codes, [name, principal, host]: [Option<String>; 3]) -> Result<AclFilter, Rejection> {
@@ -67,7 +80,9 @@ impl Creations {
         let acl = |it: AclCreation| {
             check_enabled(cx)?;
             let codes = [it.resource_type, it.resource_pattern_type, it.operation, it.permission_type];
-            Acl::parse(codes, it.resource_name, it.principal, it.host).map_err(invalid)
+            let acl = Acl::parse(codes, it.resource_name, it.principal, it.host).map_err(invalid)?;
+            check_host(cx, &acl.host)?;
+            Ok(acl)
         };
         Self(request.creations.into_iter().map(acl).collect())
     }
