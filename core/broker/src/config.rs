@@ -54,6 +54,14 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the highest feature level to which this broker lets its cluster be raised.
+    pub(crate) fn offered_level(&self) -> FeatureLevel {
+        match self.settings.security.lacks_peer_tls_choice {
+            true => self.newest_level.min(FeatureLevel::LAST_WITHOUT_PEER_TLS_CHOICE),
+            false => self.newest_level,
+        }
+    }
+
     /// Returns whether the assertions for tests are on. A planted bug turns them off, so that it tests the oracles.
     pub(crate) fn runs_checks(&self) -> bool {
         self.settings.internal_checks && self.mutants == Mutants::NONE

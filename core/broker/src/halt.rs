@@ -14,7 +14,7 @@ pub enum Halt {
     /// Data that the broker needs for its guarantees is damaged, and other brokers cannot restore it. This is either
     /// the journal, when the other brokers are not a majority, or the only copy of the metadata.
     Corrupt(String),
-    /// The data directory belongs to another node or cluster, or to a cluster that requires the authorizer.
+    /// The data directory belongs to another node or cluster, or to a cluster that requires a security setting.
     Foreign(String),
     /// The broker found data written by a newer version. The data is intact, and that version or a later one can use
     /// it.

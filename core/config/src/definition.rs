@@ -102,3 +102,13 @@ pub fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     let near = comparable.map(|known| (strsim::osa_distance(&name, &normalize(known)), *known));
     near.filter(|(distance, _)| *distance <= EDIT_DISTANCE_MAX).min().map(|(_, known)| known)
 }
+
+/// Returns the entry of `known` that an unknown `key` misspells, as a whole or after a prefix such as `producer.`.
+pub fn misspelled<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
+    let names = || [key].into_iter().chain(key.match_indices('.').map(|(at, _)| &key[at + 1..]));
+    // With another prefix, the right spelling is the setting of another program.
+    if names().any(|name| known.contains(&name)) {
+        return None;
+    }
+    names().find_map(|name| nearest(name, known))
+}

@@ -98,3 +98,75 @@ fn broker_zero_forms_a_cluster_and_leads() {
     let conn = cluster.open(nodes[0], 9);
     assert_eq!(cluster.produce(nodes[0], conn, "t", batch(None, &["a"], 1)).error_code, 0);
 }
+
+fn upgrade_to_newest() -> UpdateFeaturesRequest {
+    let max_version_level = FeatureLevel::NEWEST.0 as i16;
+    let update =
+        FeatureUpdateKey { feature: FEATURE.into(), max_version_level, upgrade_type: 1, allow_downgrade: false };
+    UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], ..Default::default() }
+}
+
+/// Brokers of this version in a cluster at the last level without a choice of TLS for peers.
+fn before_the_upgrade(brokers: u32) -> TestCluster {
+    let mut cluster = secured(brokers, |cluster| _ = cluster.newest.insert(ONE, FeatureLevel(16)));
+    cluster.newest.clear();
+    assert!(accepts_clients_after_restart(&mut cluster));
+    connect(&mut cluster);
+    cluster
+}
+
+#[test]
+fn any_broker_without_a_choice_of_peer_tls_runs_but_blocks_the_upgrade() {
+    let mut cluster = before_the_upgrade(3);
+    let nodes = [1, 2, 3].map(NodeId);
+    let mut conns = 100..;
+    let mut upgrade = |cluster: &mut TestCluster| {
+        let responses = nodes.map(|node| {
+            let conn = ConnId(conns.next().unwrap());
+            cluster.open(node, conn.0);
+            cluster.ask(node, conn, 2, upgrade_to_newest())
+        });
+        format!("{responses:?}")
+    };
+    let restart = |cluster: &mut TestCluster, node: NodeId, lacks_choice: bool| {
+        cluster.settings.security.lacks_peer_tls_choice = lacks_choice;
+        cluster.restart(node);
+        cluster.pass(Duration::from_secs(5));
+        assert!(cluster.nodes[&node].broker.accepts_clients());
+    };
+    for node in nodes {
+        restart(&mut cluster, node, true);
+        let responses = upgrade(&mut cluster);
+        assert!(
+            responses.contains(&format!("Broker {node} ")) && responses.contains("tidelog.peer.tls"),
+            "{responses}"
+        );
+        restart(&mut cluster, node, false);
+    }
+    let responses = upgrade(&mut cluster);
+    assert!(responses.contains("error_code: 0, error_message: None"), "{responses}");
+}
+
+#[test]
+fn broker_without_a_choice_of_peer_tls_halts_in_an_upgraded_cluster() {
+    let mut cluster = secured(1, |_| {});
+    cluster.settings.security.lacks_peer_tls_choice = true;
+    assert!(!accepts_clients_after_restart(&mut cluster));
+    assert!(format!("{:?}", cluster.nodes[&ONE].halted).contains("tidelog.peer.tls"));
+}
+
+#[test]
+fn acl_is_created_only_if_every_broker_will_enforce_its_host() {
+    let mut cluster = before_the_upgrade(1);
+    let from = |host: &str| {
+        let mut request = allowing(AclOperation::Read, ResourceType::Topic, "hid");
+        request.creations[0].host = host.into();
+        request
+    };
+    assert_eq!(administer(&mut cluster, from("10.0.0.0/8")), [ErrorCode::UnsupportedVersion]);
+    assert_eq!(administer(&mut cluster, upgrade_to_newest()), []);
+    assert_eq!(administer(&mut cluster, from("10.0.0.0/8")), []);
+    for host in ["", "localhost", "10.0.0.*", "0.0.0.0", "10.0.0.0/33", "::/129", "10.0.0.0/", "::ffff:10.0.0.0/104"] {
+        assert_eq!(administer(&mut cluster, from(host)), [ErrorCode::InvalidRequest], "{host}");
+    }
+}

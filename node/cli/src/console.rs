@@ -12,6 +12,7 @@ use tidelog_service::info;
 use super::connector::rest;
 use super::error::CommandError;
 use super::http_auth::{HttpAuth, KAFKA_LOGIN};
+use super::scrape_login;
 use super::services::{Host, Services};
 use tidelog_console::{Registry, Settings, Worker};
 use tidelog_service::client::ClientProperties;
@@ -28,8 +29,8 @@ pub(crate) struct ConsoleArgs {
     mode: Mode,
     /// Require a login from this file of USER:PASSWORD lines for the console, the schema registry, the REST proxy, the
     /// SQL server and the Connect REST API, or pass `none` for no such login; with a SASL listener the first four
-    /// require a Kafka login instead, which `kafka` allows without HTTPS [default: those four only on loopback, or with
-    /// HTTPS and a Kafka login]
+    /// require a Kafka login instead, which `kafka` allows without HTTPS [default: those four only on loopback beside
+    /// a broker that is not secured, or with a Kafka login on loopback or HTTPS]
     #[arg(long, value_name = "FILE")]
     http_auth: Option<PathBuf>,
     /// Read the console's listener, trust store or shared identity from this file of client properties [default: the
@@ -93,11 +94,24 @@ impl ConsoleArgs {
         }
     }
 
+    fn properties(&self) -> Result<ClientProperties, CommandError> {
+        Ok(self.console_config.as_deref().map(ClientProperties::read).transpose()?.unwrap_or_default())
+    }
+
+    /// Lets the console's logins see all metrics of the admin port, even if the console is off.
+    pub(super) fn accept_scrapers(&self, host: &Host<'_>) -> Result<(), CommandError> {
+        if host.server.restricts_clients() && host.server.admin_address().is_some() {
+            let target = host.target(&self.properties()?, "--console-config")?;
+            host.server.set_scrape_login(scrape_login::new(host, target));
+        }
+        Ok(())
+    }
+
     /// Starts the console if the node should have one, and returns its URL.
     pub(super) fn start(&self, host: &Host<'_>, local: &Services) -> Result<Option<String>, CommandError> {
         let Host { server, has_authorizer, .. } = *host;
         let Some(address) = server.admin_address().filter(|_| self.is_enabled()) else { return Ok(None) };
-        let properties = self.console_config.as_deref().map(ClientProperties::read).transpose()?.unwrap_or_default();
+        let properties = self.properties()?;
         let in_config = |why| format!("--console-config: {why}");
         let target = host.target(&properties, "--console-config")?;
         let has_kafka_login = target.has_kafka_login();
@@ -114,6 +128,12 @@ impl ConsoleArgs {
                 false => "pass --http-auth",
             };
             info!("the console is off, because other machines can reach {address}: {hint} to turn it on");
+            return Ok(None);
+        }
+        if server.restricts_clients() && !has_kafka_login && !is_protected {
+            info!(
+                "the console is off, because the broker is secured and has no passwords: pass --http-auth to turn it on"
+            );
             return Ok(None);
         }
         let tls = properties.load_rest_tls().map_err(in_config)?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tidelog_service::text_file;
+use tidelog_service::text_file::{self, FileError};
 
 /// The value of `--http-auth` that accepts Kafka passwords even without HTTPS.
 pub(super) const KAFKA_LOGIN: &str = "kafka";
@@ -17,7 +17,7 @@ pub(super) enum HttpAuth {
 }
 
 impl HttpAuth {
-    /// An error never quotes the file.
+    /// An error never quotes the file, or a value that may be an account.
     pub(super) fn read(value: Option<&Path>) -> Result<Self, String> {
         let file = match value {
             None => return Ok(Self::Unset),
@@ -25,7 +25,12 @@ impl HttpAuth {
             Some(value) if value == Path::new(KAFKA_LOGIN) => return Ok(Self::Kafka),
             Some(file) => file,
         };
-        let text = text_file::read(file).map_err(|error| format!("--http-auth: {error}"))?;
+        let text = text_file::read(file).map_err(|error| match error {
+            FileError::Unreadable(_, error) if file.to_string_lossy().contains(':') => format!(
+                "--http-auth: could not read the file ({error}): write USER:PASSWORD into a file, and pass its path"
+            ),
+            error => format!("--http-auth: {error}"),
+        })?;
         let accounts = tidelog_text::content_lines(&text).map(|(line, number)| {
             account(line).map_err(|why| format!("--http-auth: {}, line {number}: {why}", file.display()))
         });

@@ -197,6 +197,7 @@ impl NodeArgs {
         let mut errors = ConfigErrors::default();
         errors.ok(settings.check_security_keys());
         let ParsedSettings { options, mut unused } = settings.node_options(&mut errors);
+        kafka_settings::refuse_near_misses(&settings, &unused, &mut errors);
         let broker = errors.ok(self.broker_settings(settings.clone()));
         let mut options = self.apply_flags(options);
         if !settings.has_join_addresses() {
@@ -290,6 +291,7 @@ pub(super) fn start(args: NodeArgs, broker_wait: Duration) -> Result<Started, Co
     }
     hosts.push(server.advertised().host.clone());
     let host = |hosts| Host { server: &server, rules: Rules { auth: &auth, hosts }, has_authorizer, private: None };
+    console.accept_scrapers(&host(&hosts))?;
     let mut services = Services::start(pending, &host(&hosts))?;
     let console_hosts = [&hosts, options.admin_listen.as_slice()].concat();
     let console_url = console.start(&host(&console_hosts), &services)?;

@@ -98,8 +98,8 @@ restProxy:
 # Further broker settings by their Kafka names, such as `num.partitions: 6`. They are visible in the pod's arguments,
 # so pass a secret as ${env:NAME} with extraEnv.
 config: {}
-# Further flags of `tidelog node`. With --connect, set tidelog.rest.auth in the worker's file, so that its REST API
-# requires a login.
+# Further flags of `tidelog node`. With --connect and TLS, the worker's REST API needs tidelog.rest.auth in the worker's
+# file.
 extraArgs: []
 extraEnv: []
 extraVolumes: []

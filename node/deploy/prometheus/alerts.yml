@@ -206,6 +206,13 @@ groups:
         annotations:
           summary: More than 3 logins a minute fail in cluster {{ $labels.job }}.
 
+      - alert: TidelogSeriesWithheld
+        expr: tidelog_scrape_withheld_series > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Scrapes of {{ $labels.instance }} lack the series of topics and groups. Give Prometheus a login.
+
       - alert: TidelogAuditEntriesDropped
         expr: increase(tidelog_audit_dropped_total[15m]) > 0
         labels: { severity: warning }

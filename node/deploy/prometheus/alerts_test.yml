@@ -383,3 +383,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: tidelog, instance: a }
             exp_annotations: { summary: "Broker a is behind with its uploads, so its disk keeps the old segments." }
+
+  - name: one broker is scraped without a login, and another cannot check the login while it restarts
+    interval: 1m
+    input_series:
+      - series: tidelog_scrape_withheld_series{job="tidelog",instance="a"}
+        values: 12x10
+      - series: tidelog_scrape_withheld_series{job="tidelog",instance="b"}
+        values: 0x7 12x2
+    alert_rule_test:
+      - alertname: TidelogSeriesWithheld
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: Scrapes of a lack the series of topics and groups. Give Prometheus a login. }

@@ -128,6 +128,8 @@ def check_invalid_values() -> None:
         ("acls.enabled=true", "needs a super user"),
         ("schemaRegistry.enabled=true,tls.secretName=a,sasl.secretName=b", "Set schemaRegistry.configSecretName"),
         ("restProxy.enabled=true,tls.secretName=a,tls.clientAuth=required", "Set restProxy.configSecretName"),
+        ("restProxy.enabled=true,tls.secretName=a,tls.clientAuth=requested,acls.enabled=true,acls.superUsers={User:a}",
+         "need a login"),
         ("tieredStorage.bucket=a", "needs both tieredStorage.provider"),
         ("tieredStorage.provider=azure,tieredStorage.bucket=a", "Set tieredStorage.account"),
         ("config.listeners=SSL://:1", "manages the setting listeners"),

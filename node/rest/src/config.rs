@@ -123,11 +123,17 @@ pub fn read<S: Service>(file: Option<&Path>) -> Result<ServiceConfig<S>, ConfigE
     config_providers::resolve(&mut all).map_err(invalid)?;
     translate_client_auth(&mut all);
     let config = S::parse(&all).map_err(invalid)?;
-    log_unused(file, &all, S::OWN_KEYS, S::is_used);
+    check_unused(file, &all, S::OWN_KEYS, S::is_used)?;
     Ok(config)
 }
 
-fn log_unused(file: &Path, all: &Properties, own_keys: &[&str], is_used: fn(&str) -> bool) {
+/// Logs the settings that have no effect, and fails at a near miss of a security setting.
+fn check_unused(
+    file: &Path,
+    all: &Properties,
+    own_keys: &[&str],
+    is_used: fn(&str) -> bool,
+) -> Result<(), ConfigError> {
     let is_used = |key: &str| {
         own_keys.contains(&key)
             || key.starts_with("config.providers")
@@ -137,6 +143,7 @@ fn log_unused(file: &Path, all: &Properties, own_keys: &[&str], is_used: fn(&str
     let mut unused = Vec::new();
     // A stray line of a password or a private key is parsed as a key, usually without a value. Do not log it.
     for (key, _) in all.iter().filter(|(key, value)| !matches!(value.as_str(), "" | "=") && !is_used(key)) {
+        ClientProperties::check_unknown_key(key).map_err(|why| ConfigError::Invalid(file.to_owned(), why.into()))?;
         match nearest(key, own_keys) {
             Some(other) => warn!("{}: {key} is unknown and will be ignored; did you mean {other}?", file.display()),
             None => unused.push(key.as_str()),
@@ -145,4 +152,5 @@ fn log_unused(file: &Path, all: &Properties, own_keys: &[&str], is_used: fn(&str
     if !unused.is_empty() {
         info!("{}: ignoring settings that tidelog does not use: {}", file.display(), unused.join(", "));
     }
+    Ok(())
 }

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tidelog_client::Config;
-use tidelog_protocol::security::ANONYMOUS;
+use tidelog_client::{Config, call};
+use tidelog_protocol::security::{ANONYMOUS, AclOperation};
 use tidelog_registry_client::{Header, header};
 use tidelog_rest::service::{self, SERVER_LOGIN};
 use tidelog_service::caller::{Access, Caller, Identity, LoginError, Sessions};
-use tidelog_service::client::Security;
+use tidelog_service::client::{Driver, Security};
 use tokio::time::timeout;
 
 const SESSIONS_MAX: usize = 1_000;
@@ -20,6 +20,8 @@ const SESSIONS_MAX: usize = 1_000;
 const CONFIRMATION_MAX: Duration = Duration::from_secs(2);
 /// How long it does not ask again after the brokers have failed to respond.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(10);
+/// Half of Prometheus' default timeout. The series without names matter most while the brokers do not respond.
+const SCRAPE_LOGIN_MAX: Duration = Duration::from_secs(5);
 
 /// Where and as whom the callers of a service log in.
 pub struct CallerTarget {
@@ -60,6 +62,7 @@ struct Session {
 
 pub struct Logins {
     sessions: Sessions<Arc<Session>>,
+    config: Config,
     access: Access,
     has_acls: bool,
     next_number: AtomicU64,
@@ -71,7 +74,8 @@ impl Logins {
     pub fn new(access: &Access, target: CallerTarget, client: &Config) -> Self {
         let config = Config { bootstrap: target.bootstrap, ..client.clone() };
         Self {
-            sessions: Sessions::new(access.clone(), target.identity, config, SESSIONS_MAX),
+            sessions: Sessions::new(access.clone(), target.identity, config.clone(), SESSIONS_MAX),
+            config,
             access: access.clone(),
             has_acls: target.has_acls,
             next_number: AtomicU64::new(SERVER_LOGIN + 1),
@@ -105,6 +109,21 @@ impl Logins {
             }
         };
         Ok(self.login(&session, caller, authorization))
+    }
+
+    /// Returns whether a caller whom the guard has admitted may see the metrics that name topics and groups. A Kafka user
+    /// needs Describe on the cluster, with which it could list all of them.
+    pub async fn may_see_names(&self, address: IpAddr, authorization: Option<&[u8]>) -> bool {
+        let check = async {
+            let Ok(session) = self.find(address, authorization).await else { return false };
+            if session.user.is_none() || !self.has_acls {
+                return true;
+            }
+            let mut driver = Box::new(Driver::with_security(self.config.clone(), session.security.clone()));
+            let rights = driver.request(call::describe_cluster_rights()).await;
+            rights.is_ok_and(|rights| rights.contains(&AclOperation::Describe))
+        };
+        timeout(SCRAPE_LOGIN_MAX, check).await.unwrap_or(false)
     }
 
     async fn find(&self, address: IpAddr, authorization: Option<&[u8]>) -> Result<Arc<Session>, LoginError> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tidelog_rest::service::Response;
 use tidelog_service::http::{self, Handler, Request, StatusCode};
+use tidelog_service::metrics::scrape_body;
 
 use crate::config::Service;
 use crate::endpoint::Listener;
@@ -76,7 +77,7 @@ impl<A: Api> Port<A> {
     }
 
     async fn respond(self: Arc<Self>, mut request: Request) -> http::Response {
-        if let Some(response) = self.probe(&request) {
+        if let Some(response) = self.probe(&mut request).await {
             return response;
         }
         let method = request.head.method.clone();
@@ -96,8 +97,8 @@ impl<A: Api> Port<A> {
         response
     }
 
-    /// Serves monitoring systems, which have no login. As on the admin port, the responses hold no user's data.
-    fn probe(&self, request: &Request) -> Option<http::Response> {
+    /// Serves monitoring systems. As on the admin port, only the series with names need a login.
+    async fn probe(&self, request: &mut Request) -> Option<http::Response> {
         if !request.head.method.is_safe() {
             return None;
         }
@@ -107,8 +108,12 @@ impl<A: Api> Port<A> {
             "/livez" => Some(ok()),
             "/readyz" => Some(A::why_not_ready(self).map_or_else(ok, unavailable)),
             "/metrics" => {
-                let response = http::Response::new(StatusCode::OK);
-                Some(response.body("text/plain; version=0.0.4; charset=utf-8", self.metrics.text()))
+                let shows_names = match self.gate.admit(request).await {
+                    Ok(caller) => self.logins.may_see_names(caller.address, request.header("authorization")).await,
+                    Err(_) => false,
+                };
+                let body = scrape_body(&self.metrics.text(), shows_names);
+                Some(http::Response::new(StatusCode::OK).body("text/plain; version=0.0.4; charset=utf-8", body))
             }
             _ => None,
         }

@@ -1,15 +1,18 @@
 //! The admin port: health checks and Prometheus metrics.
 //!
 //! [`ROUTES`] defines what it serves itself. `docs/reference/metrics.md` lists them. The routes are open to all
-//! clients, whatever their headers. Any other request goes to the web console, if the node has one.
+//! clients, whatever their headers, but a node that restricts its clients shows names in `/metrics` only after a login.
+//! Any other request goes to the web console, if the node has one.
 
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use tidelog_service::debug;
 use tidelog_service::http::{self, Guard, HttpServer, Method, Request, Response, StatusCode};
+use tidelog_service::metrics::scrape_body;
 use tokio::sync::watch;
 
-use crate::host::TcpListener;
+use crate::host::{TcpListener, run_blocking};
 use crate::inbox::{Inbox, Message};
 use crate::metrics::Scraper;
 use crate::net::{Acceptor, Port};
@@ -17,6 +20,9 @@ use crate::tls::{HttpHandshaker, ServerTls};
 
 /// The response body when the driver does not respond in time.
 const UNRESPONSIVE: &str = "the broker is not responding";
+
+/// Decides whether the sender of a request may see the series with names.
+pub type ScrapeLogin = Box<dyn Fn(&Request) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
 
 /// A path that the admin port serves with GET.
 pub struct Route {
@@ -46,7 +52,11 @@ pub const ROUTES: &[Route] = &[
               its replicas have caught up since it started. Otherwise returns 503 with the reason in the body.",
         handler: Handler::Readiness,
     },
-    Route { path: "/metrics", doc: "Returns the metrics in the Prometheus text format.", handler: Handler::Metrics },
+    Route {
+        path: "/metrics",
+        doc: "Returns the metrics in the Prometheus text format. On a secured broker, series with names need a login.",
+        handler: Handler::Metrics,
+    },
     Route {
         path: "/peers",
         doc: "Lists the open connections to and from other brokers, and whether each uses TLS.",
@@ -78,6 +88,8 @@ pub(crate) struct Admin {
     pub(crate) scraper: Scraper,
     pub(crate) console: Arc<OnceLock<http::Handler>>,
     pub(crate) guard: Guard,
+    /// `None` if names need no login. Until it is set, no scrape has names.
+    pub(crate) scrape_login: Option<Arc<OnceLock<ScrapeLogin>>>,
 }
 
 impl Admin {
@@ -88,7 +100,7 @@ impl Admin {
 
     async fn respond(self: Arc<Self>, request: Request) -> Response {
         match (ROUTES.iter().find(|route| route.path == request.head.uri.path()), self.console.get()) {
-            (Some(route), _) if request.head.method == Method::GET => match self.run(&route.handler).await {
+            (Some(route), _) if request.head.method == Method::GET => match self.run(&route.handler, request).await {
                 Ok(body) => Response::text(StatusCode::OK, body),
                 Err(reason) => Response::text(StatusCode::SERVICE_UNAVAILABLE, reason),
             },
@@ -105,7 +117,7 @@ impl Admin {
     }
 
     /// Returns the body of a 200 response, or of a 503 response as the error. Each wait for the driver has a timeout.
-    async fn run(&self, handler: &Handler) -> Result<String, String> {
+    async fn run(&self, handler: &Handler, request: Request) -> Result<String, String> {
         match handler {
             Handler::Liveness => Ok(self.inbox.query(Message::Ping).await.map(|()| "ok").ok_or(UNRESPONSIVE)?.into()),
             Handler::Readiness => self.readiness().await,
@@ -115,8 +127,18 @@ impl Admin {
                 let ids = members.ok_or("waiting for the cluster's metadata")?.into_iter().map(|node| node.to_string());
                 Ok(ids.collect::<Vec<_>>().join("\n"))
             }
-            Handler::Metrics => Ok(self.scraper.scrape().await.trim_end().to_owned()),
+            Handler::Metrics => {
+                let (all, shows_names) = tokio::join!(self.scraper.scrape(), self.shows_names(request));
+                Ok(run_blocking(move || scrape_body(&all, shows_names).trim_end().to_owned()).await)
+            }
         }
+    }
+
+    async fn shows_names(&self, request: Request) -> bool {
+        let Some(login) = &self.scrape_login else { return true };
+        let Some(login) = login.get() else { return false };
+        let verdict = login(&request);
+        verdict.await
     }
 
     /// Succeeds if the broker is ready and the client port is open. Otherwise returns the reason.

@@ -29,6 +29,14 @@ pub struct NetworkOptions {
 }
 
 impl NetworkOptions {
+    /// Whether no listener admits a client without a password, a token or a certificate.
+    #[cfg(not(madsim))]
+    pub(crate) fn requires_login(&self) -> bool {
+        let has_login =
+            |it: &ListenerOptions| it.sasl.is_some() || it.tls.as_ref().is_some_and(ServerTls::requires_certificate);
+        !self.listeners.is_empty() && self.listeners.iter().all(has_login)
+    }
+
     /// The TLS configuration of every port that has one.
     pub(crate) fn certificates(&self) -> Vec<ServerTls> {
         let clients = self.listeners.iter().filter_map(|listener| listener.tls.as_ref());

@@ -34,6 +34,8 @@ pub struct PeerSettings {
     pub(crate) is_port_optional: bool,
     /// Whether the peer port refuses the nodes that are not members.
     pub(crate) refuses_joins: bool,
+    /// Whether the peer port undoes the protection of the clients, and `tidelog.peer.tls` is not set.
+    pub(crate) lacks_tls_choice: bool,
 }
 
 /// Where a node listens for the others, and where they reach it.

@@ -11,7 +11,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::admin::{self, Admin};
+use crate::admin::{self, Admin, ScrapeLogin};
 use crate::buffer_pool::BufferPool;
 use crate::host::TcpListener;
 use crate::inbox::Inbox;
@@ -30,6 +30,8 @@ pub(crate) struct Sockets {
     pub(crate) admin: Option<TcpListener>,
     pub(crate) peer_tls: Option<PeerTls>,
     pub(crate) admin_tls: Option<ServerTls>,
+    /// See [`Admin::scrape_login`].
+    pub(crate) scrape_login: Option<Arc<OnceLock<ScrapeLogin>>>,
 }
 
 /// The node's connection and memory limits.
@@ -113,8 +115,9 @@ impl NetworkTasks {
             let scraper = Scraper::new(inbox.clone(), counters, slots.capacity);
             let guard = Guard::new(socket.local_addr().ok(), Vec::new(), Vec::new());
             let console = Arc::clone(&console);
-            let handler = Admin { inbox: inbox.clone(), port: port.clone(), scraper, console, guard }.into_handler();
-            tokio::spawn(admin::serve(socket, sockets.admin_tls, bounds.admin, handler));
+            let scrape_login = sockets.scrape_login;
+            let state = Admin { inbox: inbox.clone(), port: port.clone(), scraper, console, guard, scrape_login };
+            tokio::spawn(admin::serve(socket, sockets.admin_tls, bounds.admin, state.into_handler()));
         }
         Self { listener, links, slots, shutdown, port, console }
     }

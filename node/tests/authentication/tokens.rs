@@ -94,6 +94,7 @@ fn key_set_may_be_redirected_and_have_signed_numbers_and_the_expected_claims_are
     let provider = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = format!(
         "listener.name.sasl_plaintext.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.kerberos.service.name=kafka
+         sasl.oauthbearer.allow.unverified.issuer=true
          sasl.oauthbearer.jwks.endpoint.url=http://{}/old",
         provider.local_addr().unwrap()
     );
@@ -153,6 +154,7 @@ fn audience_is_unverified_only_if_that_is_allowed_and_none_is_expected() {
         let settings = format!(
             "listener.name.sasl_plaintext.sasl.enabled.mechanisms=OAUTHBEARER
              sasl.oauthbearer.jwks.endpoint.url=file:{}
+             sasl.oauthbearer.expected.issuer=idp
              sasl.oauthbearer.{setting}",
             scratch.join("keys.json").display()
         );

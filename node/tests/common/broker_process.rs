@@ -17,7 +17,7 @@ pub(crate) fn binary() -> String {
 }
 
 /// Turns on ACLs, and exempts the clients of the tests from them.
-pub(crate) const AUTHORIZER_FLAGS: &str = "--config=super.users=User:ANONYMOUS \
+pub(crate) const AUTHORIZER_FLAGS: &str = "--http-auth=none --config=super.users=User:ANONYMOUS \
     --config=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// Gives a single node an object store in its data directory.

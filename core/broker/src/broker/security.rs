@@ -12,7 +12,7 @@ use crate::id::ConnId;
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::security::state::BrokerListeners;
-use crate::security::{Identity, Login};
+use crate::security::{Identity, Login, PEER_TLS_HINT};
 
 const AUTHORIZER_MISSING: &str = "this cluster enforces ACLs, but authorizer.class.name is not set. Set it, or turn \
     ACLs off with tidelog.allow.without.authorizer=true";
@@ -74,6 +74,10 @@ impl Broker {
 
     /// Passes changed credentials to the host, and disconnects the clients that may no longer be served. May halt.
     pub(super) fn follow_security_state(&mut self, out: &mut Effects) {
+        if self.config.settings.security.lacks_peer_tls_choice && self.cluster.level() > self.config.offered_level() {
+            let reason = format!("the clients are secured, but the peer port is not: {PEER_TLS_HINT}");
+            return self.halt(Halt::Foreign(reason), out);
+        }
         // A broker that stayed up without serving clients would still lead partitions.
         if self.lacks_authorizer() && self.registered() {
             return self.halt(Halt::Foreign(AUTHORIZER_MISSING.to_owned()), out);

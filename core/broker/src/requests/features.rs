@@ -16,6 +16,7 @@ use crate::kafka::messages::{
     UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use crate::level::{FEATURE, FeatureLevel};
+use crate::security::PEER_TLS_HINT;
 use crate::time::Instant;
 
 /// Kafka's `upgrade_type` for raising a level.
@@ -153,12 +154,26 @@ fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) 
         let message = format!("The cluster is at feature level {}, and downgrades are not supported.", image.level());
         return reject(message);
     }
+    if cx.config.offered_level() < level && level <= cx.config.newest_level {
+        let node = cx.config.node;
+        return reject(format!(
+            "Broker {node} secures its clients, but not its peer port. Restart each broker with a choice: \
+             {PEER_TLS_HINT}."
+        ));
+    }
     // Include the controller's members: any of them, even the leader, may not have registered yet.
     let brokers = sorted_distinct(image.brokers().keys().chain(image.controllers().keys()));
     for node in brokers {
         let newest = if *node == cx.config.node { Some(cx.config.newest_level) } else { cx.view.newest_level(*node) };
         match newest {
             None => return reject(unreachable_message(*node)),
+            // The envelopes of this level cannot tell the two causes apart.
+            Some(newest @ FeatureLevel::LAST_WITHOUT_PEER_TLS_CHOICE) if newest < level => {
+                return reject(format!(
+                    "Broker {node} supports feature levels only up to {newest}. Restart it with a newer version of \
+                     tidelog first, and with tidelog.peer.tls if it has TLS, SASL or ACLs."
+                ));
+            }
             Some(newest) if newest < level => {
                 return reject(format!(
                     "Broker {node} supports feature levels only up to {newest}. Restart it with a newer \

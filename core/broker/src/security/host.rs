@@ -74,7 +74,15 @@ pub struct SecuritySettings {
     pub sasl: bool,
     /// Whether the broker emits [`Event::Audit`](crate::event::Event::Audit).
     pub audit: bool,
+    /// Whether the peer port is less protected than the client listeners, and the operator has not chosen that. Such a
+    /// broker keeps its cluster from being upgraded, and halts in one that is.
+    pub lacks_peer_tls_choice: bool,
 }
+
+/// The next step for a broker with [`SecuritySettings::lacks_peer_tls_choice`].
+pub const PEER_TLS_HINT: &str = "set tidelog.peer.tls=required with a key store, a trust store and \
+    tidelog.peer.principals (in a running cluster, first `optional`), or tidelog.peer.tls=off if only brokers can \
+    reach the peer ports and their network";
 
 /// A denied operation, or the result of an administrative change.
 #[derive(Clone, PartialEq, Eq, Debug)]

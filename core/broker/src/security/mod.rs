@@ -11,7 +11,7 @@ pub(crate) mod quota;
 pub(crate) mod state;
 pub(crate) mod wire;
 
-pub use host::{AuditRecord, Endpoint, Identity, Login, SecuritySettings};
+pub use host::{AuditRecord, Endpoint, Identity, Login, PEER_TLS_HINT, SecuritySettings};
 pub use state::SecurityOutcome;
 
 /// The maximum length of a user name, client id, principal, host or resource name that the cluster stores.

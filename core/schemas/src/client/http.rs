@@ -136,7 +136,8 @@ pub(super) fn interpret(query: &Query, result: Result<Response, String>) -> Resu
     let outage = |status, why: &str| Outage { status, is_doubt: false, message: format!("cannot {query}: {why}") };
     let Response { status, body } = result.map_err(|why| outage(None, &why))?;
     let body: Json = serde_json::from_slice(&body).unwrap_or_default();
-    let reason: String = body["message"].as_str().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect();
+    let reason: String =
+        super::readable(body["message"].as_str().unwrap_or_default()).chars().take(MESSAGE_CHARS_MAX).collect();
     let separator = if reason.is_empty() { "" } else { ": " };
     let returned = format!("the schema registry returned HTTP {status}{separator}{}", reason.trim_end_matches('.'));
     let refusal = |error_code, why: &str| Refusal { status, error_code, message: format!("cannot {query}: {why}") };
@@ -147,7 +148,7 @@ pub(super) fn interpret(query: &Query, result: Result<Response, String>) -> Resu
             Some(verdict) => return Ok(verdict),
             None => " without a schema: check the registry's URL",
         },
-        (401, _) => "; check the user name and the password",
+        (401, _) => "; check the user name and the password in basic.auth.user.info",
         // A producer need not be able to read schemas.
         (403 | 405 | 501, _) if matches!(query, Query::Rules { .. }) => {
             return Ok(Err(refusal(status.into(), &returned)));

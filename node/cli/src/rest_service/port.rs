@@ -1,7 +1,7 @@
 //! Binds the port of a service, and checks that it is not more open than the operator expects.
 //!
 //! A service whose callers share one identity needs the operator's confirmation with `--http-auth`, unless it is
-//! anonymous and on loopback.
+//! anonymous, on loopback, and not beside a broker that restricts its clients.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -60,7 +60,7 @@ impl Port {
     }
 
     /// Fails if the port would be more open than the operator expects.
-    fn validate(&self, identity: &Identity, auth: &HttpAuth) -> Result<(), String> {
+    fn validate(&self, identity: &Identity, auth: &HttpAuth, server: Option<&Server>) -> Result<(), String> {
         let Self { names: Names { service, config_flag, .. }, address, .. } = self;
         let is_local = address.ip().to_canonical().is_loopback();
         let needs_certificate = self.tls.as_ref().is_some_and(|tls| tls.requires_certificate());
@@ -83,6 +83,10 @@ impl Port {
                 "other machines can reach {service} on {address}: pass --http-auth FILE, or `--http-auth none` to let \
                  anyone use it"
             ),
+            (false, HttpAuth::Unset) if !needs_certificate && server.is_some_and(Server::restricts_clients) => format!(
+                "the broker is secured, but {service} on {address} would need no login: pass --http-auth FILE, or \
+                 `--http-auth none` to let anyone use it"
+            ),
             _ => return Ok(()),
         };
         Err(why)
@@ -96,7 +100,7 @@ impl Port {
         server: Option<&Server>,
     ) -> Result<OpenPort, String> {
         self.tls = self.tls.or_else(|| server?.admin_tls().cloned());
-        self.validate(identity, rules.auth)?;
+        self.validate(identity, rules.auth, server)?;
         let Self { address, listener, tls, .. } = self;
         let url = format!("{}://{}", if tls.is_some() { "https" } else { "http" }, reachable(address));
         let guard = Guard::new(Some(address), rules.auth.accounts(), rules.hosts.to_vec());

@@ -60,7 +60,7 @@ volumes of an existing one may be bound to the same machine, where its pods coul
 {{/* The flags that open those services to all callers, if the Kafka port is open too, as a YAML list. */}}
 {{- define "tidelog.anonymousFlags" -}}
 {{- $flags := join " " (.Values.extraArgs | default list) }}
-{{- $needsLogin := or .Values.sasl.secretName (eq .Values.tls.clientAuth "required") }}
+{{- $needsLogin := or .Values.sasl.secretName (eq .Values.tls.clientAuth "required") .Values.acls.enabled }}
 {{- if and (include "tidelog.restServices" .) (not $needsLogin) (not (contains "--http-auth" $flags)) }}
 - --http-auth=none
 {{- /* That flag would also open the console, which is otherwise off. */}}

@@ -33,6 +33,10 @@
 {{- if and (or $needsPassword (eq $.Values.tls.clientAuth "required")) (not .secret) }}
 {{- fail (printf "%s needs a Kafka login of its own. Set %s.configSecretName." .key .key) }}
 {{- end }}
+{{- $hasLogin := or $.Values.sasl.secretName (contains "--http-auth" (join " " ($.Values.extraArgs | default list))) }}
+{{- if and $.Values.acls.enabled (not $hasLogin) }}
+{{- fail (printf "With ACLs, the callers of %s need a login. Set sasl.secretName, or --http-auth in extraArgs." .key) }}
+{{- end }}
 {{- end }}
 
 {{- $external := include "tidelog.external" . | fromYaml }}

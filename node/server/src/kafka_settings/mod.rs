@@ -1,7 +1,7 @@
 //! Broker settings under their Apache Kafka names, from a `server.properties` file, the environment or `--config`.
 //!
-//! Unknown settings are ignored, but a security setting is either honoured or rejected. An operator who configured a
-//! secured broker must never get an open one.
+//! Unknown settings are ignored, but a setting for security or retention is either honoured or rejected, even if it is
+//! misspelled. An operator who configured a secured broker must never get an open one.
 
 mod environment;
 pub mod groups;
@@ -32,7 +32,7 @@ use self::security_keys::{is_documented, is_security_key};
 pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
-pub use self::unused::add_misspelled;
+pub use self::unused::{add_misspelled, refuse_near_misses};
 pub use self::values::KafkaSettings;
 use self::values::integer;
 use crate::options::Options;

@@ -2,7 +2,8 @@
 //!
 //! Kafka's brokers use two listeners among themselves, the controller listener and the inter-broker listener. Here the
 //! peer port carries the traffic of both, so it needs mutual TLS if either is secured. Only `tidelog.peer.tls` can
-//! lower that.
+//! lower that. If neither is, but the clients are, the operator must choose with that setting. A cluster of an earlier
+//! release runs without the choice until its feature level is raised.
 //!
 //! A node that joins receives all data and credentials. A secured node whose peer port does not require TLS therefore
 //! lets none join, unless its operator allows that.
@@ -10,7 +11,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use tidelog_broker::security::PEER_TLS_HINT;
 use tidelog_config::ConfigError;
+use tidelog_protocol::security::ANONYMOUS;
 use tidelog_service::durability::is_data_discarded;
 use tidelog_service::warn;
 
@@ -70,6 +73,13 @@ impl KafkaSettings {
         Ok(secures_clients || !self.secured_broker_listeners()?.is_empty() || self.has_authorizer()?)
     }
 
+    /// Whether a client can do everything without TLS and without a login, and so gains nothing at an open peer port.
+    fn has_open_listener(&self) -> Result<bool, ConfigError> {
+        let has_plaintext = self.client_listeners().iter().flatten().any(|it| it.protocol == Protocol::PLAINTEXT);
+        let super_users = self.parsed("super.users", principals)?.unwrap_or_default();
+        Ok(has_plaintext && (!self.has_authorizer()? || super_users.contains(ANONYMOUS)))
+    }
+
     /// Whether nodes may join through a peer port with this mode.
     pub(super) fn allows_joins(&self, mode: Option<Mode>) -> Result<bool, String> {
         Ok(self.flag(ALLOW_JOIN)? || mode == Some(Mode::Required) || !self.is_secured()?)
@@ -96,6 +106,15 @@ impl KafkaSettings {
                 ));
             }
         };
+        peers.lacks_tls_choice =
+            chosen.is_none() && mode == Mode::Off && !self.has_open_listener()? && !is_data_discarded();
+        // For a directory with data, the broker decides, because only it knows the feature level.
+        if peers.lacks_tls_choice && !is_formatted(&options.data_dir) {
+            return Err(format!(
+                "the clients are secured, but the peer port {own} would carry their records without TLS or a login: \
+                 {PEER_TLS_HINT}"
+            ));
+        }
         peers.refuses_joins = !self.allows_joins(Some(mode))?;
         if peers.refuses_joins && peers.joins(options) && !is_formatted(&options.data_dir) {
             return Err(format!(

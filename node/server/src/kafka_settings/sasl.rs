@@ -8,7 +8,7 @@ use tidelog_protocol::security::Secret;
 use tidelog_sasl::Mechanism;
 use tidelog_service::warn;
 
-use super::values::{KafkaSettings, boolean, integer, items, listener_prefix};
+use super::values::{KafkaSettings, integer, items, listener_prefix};
 use crate::jaas::{self, LoginModule};
 use crate::sasl::settings::{OAuthSettings, SaslSettings};
 use crate::text_file;
@@ -103,8 +103,13 @@ impl KafkaSettings {
             ));
         }
         let issuer = self.get(&key("expected.issuer")).map(str::to_owned);
-        if issuer.is_none() && self.parsed(&key("allow.unverified.issuer"), boolean)? == Some(false) {
-            return Err(format!("{} is false: set {}", key("allow.unverified.issuer"), key("expected.issuer")));
+        if issuer.is_none() && !self.flag(&key("allow.unverified.issuer"))? {
+            return Err(format!(
+                "listener {listener} would accept the tokens of every issuer that shares the signing keys: set {}, or \
+                 {}=true",
+                key("expected.issuer"),
+                key("allow.unverified.issuer")
+            ));
         } else if issuer.is_none() {
             warn!("listener {listener} accepts tokens of any issuer that has its keys: set {}", key("expected.issuer"));
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
+use tidelog_broker::membership::NodeRole;
 use tidelog_broker::security::SecuritySettings;
 use tidelog_config::{ConfigError, ConfigErrors, Reader};
 use tidelog_service::{info, warn};
@@ -93,7 +94,7 @@ impl KafkaSettings {
         errors.ok_at(&(prefix + "ssl"), ServerTls::load(listener, &tls))
     }
 
-    /// Reports keys and users that nothing uses. This is an error if the broker would have no protection at all.
+    /// Reports keys and users that nothing uses. This is an error if no other protection takes their place.
     fn check_settings_have_effect(&self, clients: &[Listener]) -> Result<(), String> {
         let mut protocols: Vec<Protocol> = clients.iter().map(|listener| listener.protocol).collect();
         protocols.push(self.protocol(&self.controller_name()?)?);
@@ -102,18 +103,28 @@ impl KafkaSettings {
         let (sasl, authorizer) = (protocols.iter().any(|it| it.sasl), self.has_authorizer()?);
         let stores = ["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.client.auth"];
         let users = ["sasl.enabled.mechanisms", "sasl.jaas.config", "tidelog.bootstrap.user"];
-        let features: [(bool, &[&str], &str); 3] = [
-            (tls, &stores, "a TLS listener (SSL or SASL_SSL)"),
-            (sasl, &users, "a SASL listener (SASL_SSL or SASL_PLAINTEXT)"),
-            (authorizer || has_peer_mode, &["super.users"], "authorizer.class.name"),
+        let has_protection = tls || sasl || authorizer;
+        let is_client_auth =
+            |key: &String, value: &str| key.ends_with("ssl.client.auth") && value.eq_ignore_ascii_case("required");
+        // TLS alone admits everyone. A separate controller often shares the settings of its brokers.
+        let checks_clients = authorizer
+            || (tls && self.0.iter().any(|(key, value)| is_client_auth(key, value)))
+            || (tls && self.role()? == NodeRole::Controller);
+        let features: [(bool, &[&str], &str, bool); 4] = [
+            (tls, &stores, "a TLS listener (SSL or SASL_SSL)", has_protection),
+            (sasl, &users, "a SASL listener (SASL_SSL or SASL_PLAINTEXT)", checks_clients),
+            (authorizer || has_peer_mode, &["super.users"], "authorizer.class.name", has_protection),
+            (tls || sasl, &["security.protocol"], "a listener with that protocol", authorizer),
         ];
-        for (_, names, needed) in features.into_iter().filter(|(is_used, ..)| !is_used) {
+        for (_, names, needed, is_replaced) in features.into_iter().filter(|(is_used, ..)| !is_used) {
             let is_named = |key: &str| {
                 names.iter().any(|name| key == *name || (key.starts_with("listener.name.") && key.ends_with(name)))
             };
-            let is_set = |key: &str| self.get(key).is_some_and(|value| !value.eq_ignore_ascii_case("none"));
+            let is_set = |key: &str| {
+                self.get(key).is_some_and(|value| !["none", "plaintext"].contains(&&*value.to_ascii_lowercase()))
+            };
             match self.0.keys().find(|key| is_named(key) && is_set(key)) {
-                Some(key) if tls || sasl || authorizer => warn!("{key} does not apply to clients without {needed}"),
+                Some(key) if is_replaced => warn!("{key} does not apply to clients without {needed}"),
                 Some(key) => {
                     return Err(format!(
                         "{key} has no effect without {needed}, so the broker would be open to everyone: \

@@ -107,7 +107,7 @@ pub const SECURITY_SETTINGS: &[SecuritySetting] = &[
         "none",
         "The `https:`, `http:` or `file:` URL of the keys that sign tokens. OAUTHBEARER requires it.",
     ),
-    setting("sasl.oauthbearer.expected.issuer", STRING, "any, with a warning", "The issuer of tokens."),
+    setting("sasl.oauthbearer.expected.issuer", STRING, "none", "The issuer of tokens, which OAUTHBEARER requires."),
     setting(
         "sasl.oauthbearer.expected.audience",
         LIST,
@@ -117,8 +117,8 @@ pub const SECURITY_SETTINGS: &[SecuritySetting] = &[
     setting(
         "sasl.oauthbearer.allow.unverified.issuer",
         BOOLEAN,
-        "`true` if no issuer is set",
-        "With `false`, the broker does not start without an expected issuer.",
+        "`false`",
+        "Whether a token may name any issuer, if no issuer is expected.",
     ),
     setting(
         "sasl.oauthbearer.allow.unverified.audience",
@@ -200,7 +200,8 @@ pub const SECURITY_SETTINGS: &[SecuritySetting] = &[
         "tidelog.peer.tls",
         STRING,
         "`required` if the controller or inter-broker listener uses TLS, else `off`",
-        "Whether mutual TLS between brokers is `off`, `optional` or `required`.",
+        "Whether mutual TLS between brokers is `off`, `optional` or `required`. A broker whose clients are secured \
+         does not default to `off`, and needs this setting.",
     ),
     setting(
         "tidelog.peer.principals",

@@ -1,12 +1,14 @@
 //! Reports the settings that a broker does not use.
 //!
 //! Each setting of Kafka that tidelog lacks either [has no effect](NO_EFFECT) on what a client can rely on, or is
-//! [unsupported](configs::unsupported) and gets a warning with the reason. None stops the start.
+//! [unsupported](configs::unsupported) and gets a warning with the reason. None stops the start, but a near miss of
+//! a setting that protects data does.
 
 use tidelog_broker::controller::configs::{self, unsupported};
-use tidelog_config::definition::nearest;
+use tidelog_config::definition::{misspelled, nearest};
 use tidelog_config::{ConfigError, ConfigErrors};
 
+use super::security_table::SECURITY_SETTINGS;
 use super::values::KafkaSettings;
 use super::{parse_topic_default, setting, startup, topic_config};
 
@@ -60,6 +62,15 @@ pub const NO_EFFECT: [(&str, &str); 7] = [
     ),
 ];
 
+/// The settings that decide which protocol each port has.
+const LISTENER_SETTINGS: [&str; 5] = [
+    "controller.listener.names",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
+    "security.inter.broker.protocol",
+];
+
 /// Returns the setting that `key` overrides for one listener, or else `key`.
 fn without_listener<'a>(key: &'a str, known: &[&'a str]) -> &'a str {
     let Some(rest) = key.strip_prefix("listener.name.") else { return key };
@@ -106,11 +117,57 @@ pub(super) fn explain<'a>(settings: &KafkaSettings, unused: &'a [String]) -> (Ve
     (warnings, harmless)
 }
 
-/// Adds the misspelled keys to the errors of a failed start, because they may be its cause. Other unknown keys are
+/// Adds an error for each unknown key that is meant to protect or to keep data, which the default would not do.
+pub fn refuse_near_misses(settings: &KafkaSettings, unused: &[String], errors: &mut ConfigErrors) {
+    let known = startup::kafka_names();
+    for key in unused.iter().filter(|key| settings.get(key).is_some()) {
+        if let Some(intended) = intended_protection(key, &known) {
+            let message = format!(
+                "cannot start with {key}: it is unknown, and ignoring it could expose or delete data; did you mean \
+                 {intended}?"
+            );
+            errors.push(ConfigError::new(key, message));
+        }
+    }
+}
+
+/// Returns the setting for security or retention that an unknown key probably stands for.
+fn intended_protection<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
+    if known.contains(&key) || REPLACED.iter().any(|(prefix, _)| key.starts_with(prefix)) {
+        return None;
+    }
+    let security: Vec<&str> = SECURITY_SETTINGS.iter().map(|it| it.name).chain(LISTENER_SETTINGS).collect();
+    let name = key.to_ascii_lowercase().replace(['_', '-'], ".");
+    let name = name.strip_prefix("kafka.").unwrap_or(&name);
+    let is_for_retention =
+        |it: &str| ["retention.", "cleanup.policy", "compaction.lag"].iter().any(|part| it.contains(part));
+    if let Some(intended) = intended_key(name, known) {
+        return (is_for_retention(intended) || security.contains(&intended)).then_some(intended);
+    }
+    // Such a key has a unit that does not exist, as in `log.retention.days`.
+    for (prefix, intended) in [
+        ("log.retention.", "log.retention.ms"),
+        ("retention.", "log.retention.ms"),
+        ("offsets.retention.", "offsets.retention.minutes"),
+    ] {
+        if name.starts_with(prefix) {
+            return Some(intended);
+        }
+    }
+    if name.starts_with("list") && !key.starts_with("listener.name.") {
+        let with_wrong_prefix = security.iter().find(|setting| name.ends_with(&format!(".{setting}")));
+        return with_wrong_prefix.copied().or_else(|| misspelled(name, &security));
+    }
+    // The prefixes of plugins are not searched, because their settings have similar names.
+    if name.starts_with("listener.name.") { misspelled(name, &security) } else { nearest(name, &security) }
+}
+
+/// Adds the other misspelled keys to the errors of a failed start, because they may be its cause. Other unknown keys are
 /// left out: they can be the lines of an inline private key that lack a final `\`.
 pub fn add_misspelled(unused: &[String], errors: &mut ConfigErrors) {
     let known = startup::kafka_names();
-    for key in unused.iter().filter(|key| !known.contains(&key.as_str())) {
+    for key in unused.iter().filter(|key| !known.contains(&key.as_str()) && intended_protection(key, &known).is_none())
+    {
         if let Some(suggestion) = intended_key(key, &known) {
             errors.push(ConfigError::new(key, format!("{key} is unknown: did you mean {suggestion}?")));
         }
@@ -149,6 +206,32 @@ mod tests {
         let patterns = || NO_EFFECT.iter().flat_map(|(_, patterns)| patterns.split_whitespace());
         names.retain(|name| !patterns().any(|pattern| matches(pattern, name)));
         assert_eq!(names, [""; 0]);
+    }
+
+    #[test]
+    fn near_miss_of_a_setting_for_security_or_retention_is_recognized() {
+        let known = startup::kafka_names();
+        for (key, intended) in [
+            ("log.retention.hour", "log.retention.hours"),
+            ("log.retention.days", "log.retention.ms"),
+            ("retention.ms", "log.retention.ms"),
+            ("LOG_RETENTION_BYTES", "log.retention.bytes"),
+            ("cleanup.policy", "log.cleanup.policy"),
+            ("offset.retention.minutes", "offsets.retention.minutes"),
+            ("listners", "listeners"),
+            ("kafka.authorizer.class.name", "authorizer.class.name"),
+            ("tidelgo.peer.tls", "tidelog.peer.tls"),
+            ("sssl.client.auth", "ssl.client.auth"),
+            ("listener.out.ssl.client.auth", "ssl.client.auth"),
+            ("listener.name.out.sll.client.auth", "ssl.client.auth"),
+        ] {
+            assert_eq!(intended_protection(key, &known), Some(intended), "{key}");
+        }
+        let harmless = "num.partition advertized.listeners listener.name.out.max.connections rest.listeners \
+                        metadata.max.retention.ms confluent.tier.local.hotset.ms kafka.rest.ssl.client.auth";
+        for key in harmless.split_whitespace() {
+            assert_eq!(intended_protection(key, &known), None, "{key}");
+        }
     }
 
     #[test]

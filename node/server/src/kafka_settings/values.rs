@@ -27,10 +27,16 @@ impl KafkaSettings {
     ///
     /// # Errors
     ///
-    /// Returns a message for the user if the file is unreadable, is not text, or has a malformed escape.
+    /// Returns a message for the user if the file is unreadable, empty or not text, or has a malformed escape.
     pub fn read(file: &Path) -> Result<Self, String> {
         let mut settings = Self::default();
-        let entries = text_file::read_properties(file).map_err(|error| error.to_string())?;
+        let text = text_file::read(file).map_err(|error| error.to_string())?;
+        // A failed conversion or template leaves such a file, and the defaults would open the broker.
+        if text.trim().is_empty() && file != Path::new("/dev/null") {
+            let file = file.display();
+            return Err(format!("{file} is empty: restore its settings, or add a comment to it to use the defaults"));
+        }
+        let entries = properties::read(&text).map_err(|error| format!("{}: {error}", file.display()))?;
         entries.into_iter().for_each(|(key, value)| settings.set(&key, &value));
         Ok(settings)
     }

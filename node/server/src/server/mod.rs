@@ -33,6 +33,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use crate::admin::ScrapeLogin;
 use crate::advertise::Advertise;
 use crate::audit::AuditFile;
 use crate::compute::Compute;
@@ -72,6 +73,8 @@ pub struct Server {
     inbox: Inbox,
     fd_budget: FdBudget,
     access: Access,
+    /// `None` unless the node [restricts its clients](Self::restricts_clients).
+    scrape_login: Option<Arc<OnceLock<ScrapeLogin>>>,
     /// `None` once the node has stopped.
     running: Option<Running>,
     /// Declared last, so that the directory stays locked until everything else has been dropped.
@@ -191,6 +194,8 @@ pub fn start_with(options: &Options, parts: Parts<'_>) -> Result<Server, StartEr
     let Ports { listeners, clients, admin, peer_socket, contacts } = Ports::bind(options, &network.peers, &access)?;
     settings.listeners = endpoints(&listeners);
     network.peers.configure(options, &contacts, &mut settings.membership);
+    settings.security.lacks_peer_tls_choice = network.peers.lacks_tls_choice;
+    let scrape_login = restricts_clients(&settings, &network).then(Arc::default);
     let admin_address = admin.as_ref().map(local_address);
     let peer_address = peer_socket.as_ref().map(local_address);
     let waiter = disk_full::waiter(admin.as_ref(), network.admin_tls.as_ref(), fd_budget.health);
@@ -237,6 +242,7 @@ pub fn start_with(options: &Options, parts: Parts<'_>) -> Result<Server, StartEr
         admin: admin.map(register).transpose()?,
         peer_tls: network.peer_tls,
         admin_tls: network.admin_tls.clone(),
+        scrape_login: scrape_login.clone(),
     };
     let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget), pool);
     drop(entered);
@@ -252,10 +258,16 @@ pub fn start_with(options: &Options, parts: Parts<'_>) -> Result<Server, StartEr
         inbox,
         fd_budget,
         access: Access::new(Arc::new(host), access.signer),
+        scrape_login,
         running: Some(Running { driver, tasks, runtime, audit: access.audit }),
         directory,
         worker,
     })
+}
+
+/// A temporary node does not count: its services are for tests, and have private listeners.
+fn restricts_clients(settings: &Settings, network: &NetworkOptions) -> bool {
+    (settings.security.authorizer || network.requires_login()) && !is_data_discarded()
 }
 
 /// Raises the limit on open files, and divides it.
@@ -340,6 +352,18 @@ impl Server {
     /// Adds the metrics of the Connect worker and the schema registry in this process to those of the admin port.
     pub fn add_worker_metrics(&self, worker: Box<dyn Exporter>) {
         self.worker.get_or_init(|| worker);
+    }
+
+    /// Whether the broker has ACLs, or admits no client without a login. Its HTTP ports must then not be open by default.
+    pub fn restricts_clients(&self) -> bool {
+        self.scrape_login.is_some()
+    }
+
+    /// Decides who sees the series with names on a broker that restricts its clients. Until this call, no caller does.
+    pub fn set_scrape_login(&self, login: ScrapeLogin) {
+        if let Some(cell) = &self.scrape_login {
+            cell.get_or_init(|| login);
+        }
     }
 
     /// Returns a handle through which services in this process read the broker's state.

@@ -67,7 +67,15 @@ pub async fn run<M: Machine>(
         }
         None => (None, None),
     };
-    let sockets = Sockets { clients, client_limits: Default::default(), peers, admin, peer_tls: None, admin_tls: None };
+    let sockets = Sockets {
+        clients,
+        client_limits: Default::default(),
+        peers,
+        admin,
+        peer_tls: None,
+        admin_tls: None,
+        scrape_login: None,
+    };
 
     let boot = Boot { counter: dir.boot(), seed: u64::from_le_bytes(random()) };
     let (inbox, messages) = Inbox::new(options.record.is_some());

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::{info, warn};
-use tidelog_config::definition::nearest;
+use tidelog_config::ConfigError;
+use tidelog_config::definition::{misspelled, nearest};
 use tidelog_sasl::Mechanism;
 
 use crate::advertise::Advertise;
@@ -13,6 +14,10 @@ use crate::{config_providers, text_file};
 
 /// The prefix of the settings for the REST API of a Connect worker.
 const REST_PREFIX: &str = "connect.";
+
+/// The settings that restrict the callers of a service.
+const SERVICE_KEYS: &[&str] =
+    &["authentication.method", "ssl.client.auth", "tidelog.allowed.paths", "tidelog.rest.auth"];
 
 /// The port of a broker whose address has none.
 const DEFAULT_PORT: u16 = 9092;
@@ -102,6 +107,7 @@ impl ClientProperties {
             match nearest(key, &known) {
                 _ if Self::is_known(key.strip_prefix(REST_PREFIX).unwrap_or(key)) => {}
                 _ if is_for_registry(key) || matches!(key, "connect.url" | "sql.url") => {}
+                _ if let Err(why) = Self::check_unknown_key(key) => return Err(format!("{origin}: {why}")),
                 Some(other) => warn!("{origin}: {key} is unknown and will be ignored; did you mean {other}?"),
                 None => unused.push(key),
             }
@@ -110,6 +116,17 @@ impl ClientProperties {
             info!("{origin}: ignoring settings that tidelog does not use: {}", unused.join(", "));
         }
         Ok(self.overlay(settings))
+    }
+
+    /// Fails if a key that a client or a service does not use is a near miss of a security setting.
+    pub fn check_unknown_key(key: &str) -> Result<(), ConfigError> {
+        let mut known = [LOGIN, KEY_PAIR, TRUST, OTHER_KEYS, SERVICE_KEYS].concat();
+        known.push("sasl.mechanisms");
+        known.retain(|name| !["bootstrap.servers", "client.id"].contains(name));
+        let with_wrong_prefix = || nearest(key, &["listeners.https.ssl.client.auth"]).filter(|it| *it != key);
+        let Some(intended) = misspelled(key, &known).or_else(with_wrong_prefix) else { return Ok(()) };
+        let message = format!("{key} is unknown, and ignoring it could weaken security; did you mean {intended}?");
+        Err(ConfigError::new(key, message))
     }
 
     /// Returns the name under which a setting that has several names is stored.

@@ -3,12 +3,14 @@
 mod encode;
 pub mod histogram;
 mod metric;
+mod names;
 
 use std::fmt;
 use std::pin::Pin;
 
 pub use encode::{encode, encode_metric};
 pub use metric::{Metric, Sample, Value, number};
+pub use names::{WITHHELD, scrape_body};
 
 /// A service whose metrics the admin port of a broker in the same process includes.
 pub trait Exporter: fmt::Debug + Send + Sync {

@@ -3,7 +3,8 @@
 use super::fixture::{Console, HOSTILE, HOSTILE_HTML};
 
 /// The console acts as `User:ANONYMOUS`, who may do everything on a resource until it has an ACL.
-const AUTHORIZER: [&str; 2] = [
+const AUTHORIZER: [&str; 3] = [
+    "--http-auth=none",
     "--config=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "--config=allow.everyone.if.no.acl.found=true",
 ];

@@ -9,11 +9,10 @@ use tidelog_protocol::id::NodeId;
 use tidelog_service::claim::{ClaimError, REQUEST, Signer};
 use tidelog_testkit::{connect, eventually, exchange_from, free_address};
 
-use super::fixture::{Fixture, Node, STORES};
+use super::fixture::{AUTHORIZER, Fixture, Node, STORES};
 
 const OFFICE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const HOME: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
-const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const SASL: &str = "sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN
     tidelog.bootstrap.user=admin
     tidelog.bootstrap.password.file=admin.password
@@ -147,7 +146,7 @@ fn every_broker_applies_host_acls_to_the_address_of_the_browser() {
     site.expect_exported(OFFICE, "alice:old", 3);
 
     site.run("acl add --allow-principal User:alice --operation Read --topic t");
-    site.run(&format!("acl add --deny-principal User:alice --deny-host {OFFICE} --operation All --topic t"));
+    site.run(&format!("acl add --deny-principal User:alice --deny-host {OFFICE}/32 --operation All --topic t"));
     site.expect_exported(HOME, "alice:old", 3);
     site.expect_exported(OFFICE, "alice:old", 0);
 }
@@ -156,7 +155,7 @@ fn every_broker_applies_host_acls_to_the_address_of_the_browser() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses")]
 fn host_acls_and_connection_limits_apply_without_a_login() {
     let settings = "allow.everyone.if.no.acl.found=true\nmax.connections.per.ip.overrides=127.0.0.4:0";
-    let site = Site::new(1, "PLAINTEXT", settings).start("");
+    let site = Site::new(1, "PLAINTEXT", settings).start("--http-auth none");
     site.create_topic();
     site.run(&format!("acl add --allow-principal User:* --allow-host {OFFICE} --operation Read --topic t"));
     assert_eq!([OFFICE, HOME].map(|from| site.count_exported(from, "")), [1, 0]);
@@ -252,15 +251,84 @@ fn changes_to_connectors_and_log_levels_are_audited_with_their_caller() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses")]
-fn open_rest_api_gets_a_warning_and_the_console_audits_changes_to_another_worker() {
+fn open_rest_api_needs_a_choice_and_the_console_audits_changes_to_another_worker() {
     let site = Site::new(1, "SASL_PLAINTEXT", "");
     let rest = free_address();
     let login = std::fs::read_to_string(site.fixture.0.join("admin")).unwrap();
-    site.fixture.write("worker", &format!("{login}listeners=http://{rest}\noffset.storage.file.filename=offsets"));
+    let settings = format!("{login}offset.storage.file.filename=offsets");
     let site = site.start(&format!("--connect-url http://{rest}"));
+    site.fixture.write("worker", &settings);
+    site.fixture
+        .command("connect standalone worker")
+        .spawn()
+        .await_stderr("without a REST API: the brokers are secured");
+    site.fixture.write("worker", &format!("{settings}\nlisteners=http://{rest}"));
+    let error = site.fixture.run("connect standalone worker").unwrap_err();
+    assert!(error.contains("add tidelog.rest.auth=USER:PASSWORD to worker"), "{error}");
+    site.fixture.write("worker", &format!("{settings}\nlisteners=http://{rest}\ntidelog.rest.auth=none"));
     let mut worker = site.fixture.command("connect standalone worker").spawn();
-    worker.await_stderr("add tidelog.rest.auth=USER:PASSWORD to worker");
+    worker.await_stderr("the REST API is listening");
     assert_status(&site.console(HOME, "admin:secret", "POST /connector?name=none", "do=stop"), 404);
     site.expect_audited(0, &format!("change User:admin {HOME} none HTTP_404"));
     worker.await_stderr("a change was requested");
+}
+
+/// Returns whether a scrape has series that contain `name`, which its gauge of withheld series must agree with.
+#[track_caller]
+fn scrape_names(address: SocketAddr, account: &str, name: &str) -> bool {
+    let response = send(Ipv4Addr::LOCALHOST, address, account, "GET /metrics", "");
+    assert_status(&response, 200);
+    let is_complete = response.contains("\ntidelog_scrape_withheld_series 0");
+    assert!(is_complete || !response.contains(name), "{response}");
+    response.contains(name)
+}
+
+#[test]
+fn metrics_name_topics_groups_and_queries_only_to_a_user_who_may_describe_the_cluster() {
+    let sql = free_address();
+    let site = Site::new(1, "SASL_PLAINTEXT", "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1");
+    let site = site.start(&format!("--console off --sql {sql} --sql-config admin"));
+    let admin = site.addresses[0][2];
+    site.create_topic();
+    site.run("user create alice --password-file alice.password");
+    site.run("consume t --group board --from-beginning --max-messages 1");
+    let statements = "CREATE STREAM s (v STRING) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='KAFKA'); \
+                      CREATE STREAM merger AS SELECT * FROM s;";
+    let body = serde_json::json!({"ksql": statements}).to_string();
+    eventually(|| {
+        let response = send(Ipv4Addr::LOCALHOST, sql, "admin:secret", "POST /ksql", &body);
+        if response.contains("MERGER") { Ok(()) } else { Err(response) }
+    });
+    let series = [(admin, "topic=\"t\""), (admin, "board"), (admin, "MERGER"), (sql, "MERGER")];
+    for (address, name) in series {
+        eventually(|| scrape_names(address, "admin:secret", name).then_some(()).ok_or(name));
+        for account in ["", "admin:wrong", "alice:old"] {
+            assert!(!scrape_names(address, account, name), "{account:?} sees {name}");
+        }
+    }
+    assert!(scrape_names(admin, "admin:secret", "tidelog_offline_partitions 0"));
+    assert!(site.console(Ipv4Addr::LOCALHOST, "", "GET /metrics", "").contains("\ntidelog_offline_partitions 0"));
+    site.run("acl add --allow-principal User:alice --operation Describe --cluster");
+    assert!(series.into_iter().all(|(address, name)| scrape_names(address, "alice:old", name)));
+}
+
+#[test]
+fn http_ports_beside_acls_without_passwords_need_an_account() {
+    let site = Site::new(1, "PLAINTEXT", "allow.everyone.if.no.acl.found=true");
+    site.fixture.write("worker", &format!("bootstrap.servers=127.0.0.1:1\nlisteners=http://{}", free_address()));
+    let any_port = "127.0.0.1:0";
+    for flag in ["--connect worker".to_owned(), format!("--schema-registry {any_port}"), format!("--sql {any_port}")] {
+        let error = site.spawn(0, &flag).exit().expect_err(&flag);
+        assert!(error.contains("secured, but"), "{error}");
+    }
+    let mut site = site.start("");
+    let admin = site.addresses[0][2];
+    site.create_topic();
+    assert_status(&site.console(Ipv4Addr::LOCALHOST, "", "GET /topics", ""), 404);
+    assert!(!scrape_names(admin, "", "topic=\"t\""));
+
+    site.nodes[0].stop();
+    site.fixture.write("accounts", "ops:password");
+    site.nodes[0] = site.spawn(0, "--http-auth accounts").ready().unwrap();
+    assert_eq!(["ops:password", "ops:wrong"].map(|it| scrape_names(admin, it, "topic=\"t\"")), [true, false]);
 }

@@ -12,6 +12,7 @@ use tidelog_testkit::{Command, Process, Scratch, connect, eventually, wait_until
 use crate::common::tidelog;
 
 pub(super) const STORES: &str = "ssl.keystore.location=broker.pem\nssl.truststore.location=ca.crt\n";
+pub(super) const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 pub(super) struct Fixture(pub(super) Scratch);
 
@@ -43,7 +44,7 @@ impl Fixture {
     pub(super) fn spawn(&self, name: &str, flags: &str, settings: &str) -> Node {
         let (variables, properties): (Vec<_>, Vec<_>) =
             settings.lines().map(str::trim).partition(|line| line.starts_with(char::is_uppercase));
-        self.write(&format!("{name}.properties"), &properties.join("\n"));
+        self.write(&format!("{name}.properties"), &format!("# A file must not be empty.\n{}", properties.join("\n")));
         let mut command = self.command(&format!("node --data-dir {name} --config-file {name}.properties {flags}"));
         for (name, value) in variables.iter().filter_map(|line| line.split_once('=')) {
             command.env(name, value);

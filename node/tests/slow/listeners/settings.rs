@@ -5,7 +5,7 @@ use tidelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsR
 use tidelog_testkit::free_address;
 use tidelog_testkit::kafka::Client;
 
-use super::fixture::{Fixture, STORES};
+use super::fixture::{AUTHORIZER, Fixture, STORES};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
@@ -95,21 +95,28 @@ fn setting_that_cannot_be_honoured_stops_the_start() {
         ("", "principal.builder.class=com.example.Builder", "cannot run the Java class"),
         ("", "delegation.token.secret.key=hunter2", "delegation tokens"),
         ("", "tidelog.peer.tsl=required", "did you mean tidelog.peer.tls"),
+        ("", "log.retention.hour=-1", "did you mean log.retention.hours"),
+        ("", "listners=SSL://127.0.0.1:0", "did you mean listeners"),
         ("", "super.users=User:a,User:b", "semicolons"),
         ("", "ssl.key.password=${env:MISSING}", "MISSING is not set"),
         ("", "KAFKA_SSL_KEY_CREDENTIALS=hunter2", "/etc/kafka/secrets"),
+        ("", "security.protocol=SASL_SSL", "would be open"),
+        (tls, "sasl.enabled.mechanisms=PLAIN", "would be open"),
         (tls, "ssl.key.pasword=hunter2", "did you mean ssl.key.password"),
         (tls, "listener.name.sll.ssl.client.auth=required", "no listener has this name"),
         (tls, "listener.name.ssl.ssl.client.auth=true", "must be one of"),
         (sasl, "sasl.enabled.mechanisms=", "Kerberos"),
         (sasl, "sasl.enabled.mechanisms=PLAIN,GSSAPI", "does not support GSSAPI"),
         (sasl, "sasl.enabled.mechanisms=OAUTHBEARER", "set sasl.oauthbearer.jwks.endpoint.url"),
+        (sasl, "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:keys", "expected.issuer"),
         (sasl, "listener.name.sasl_plaintext.plain.sasl.server.callback.handler.class=a.B", "Java class a.B"),
         (sasl, &format!("sasl.jaas.config={PLAIN} user_a=\"hunter2\""), "`;` is missing"),
         (sasl, "KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config=jaas.conf", "login module com.example.Ldap"),
         (sasl, "listener.name.sasl_plaintext.ssl.key.pem=a\nlistener.name.sasl.plaintext.ssl.key.pem=b", "two values"),
         (sasl, "tidelog.bootstrap.user=admin", "set both"),
         (cluster, "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT", "requires SASL between brokers"),
+        (cluster, "", "set tidelog.peer.tls=required"),
+        (cluster, &format!("listeners=PLAINTEXT://127.0.0.1:0\n{AUTHORIZER}"), "set tidelog.peer.tls=required"),
         (cluster, "inter.broker.listener.name=SSL", "add User:CN=broker to tidelog.peer.principals"),
         (cluster, "security.inter.broker.protocol=SSL\nssl.truststore.location=alice.crt", "would reject"),
     ] {
@@ -118,4 +125,32 @@ fn setting_that_cannot_be_honoured_stops_the_start() {
         assert!(error.contains(expected) && !error.contains("hunter2"), "{setting}: {error}");
         assert!(!fixture.0.join("node").exists(), "{setting} created the data directory");
     }
+}
+
+#[test]
+fn near_miss_of_a_security_setting_stops_commands_and_services() {
+    let fixture = Fixture::new();
+    let rest = "bootstrap.servers=127.0.0.1:1\nkey.converter=StringConverter\nvalue.converter=StringConverter";
+    for (command, key, intended) in [
+        ("topic list --command-config", "security.protocl", "security.protocol"),
+        ("connect standalone", "tidelog.rest.auht", "tidelog.rest.auth"),
+        ("connect standalone", "producer.security.protocl", "security.protocol"),
+        ("rest-proxy --command-config", "ssl.client.auht", "ssl.client.auth"),
+        ("schema server --command-config", "listener.https.ssl.client.auth", "listeners.https.ssl.client.auth"),
+    ] {
+        fixture.write("file", &format!("{rest}\n{key}=hunter2"));
+        let error = fixture.run(&format!("{command} file")).expect_err(key);
+        let is_explained = error.contains(&format!("could weaken security; did you mean {intended}?"));
+        assert!(is_explained && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn empty_settings_file_and_account_in_place_of_a_file_stop_the_start() {
+    let fixture = Fixture::new();
+    fixture.write("empty", "\n");
+    let error = fixture.run("node --listen 127.0.0.1:0 --console off --config-file empty").unwrap_err();
+    assert!(error.contains("empty is empty"), "{error}");
+    let error = fixture.run("node --listen 127.0.0.1:0 --console off --http-auth ops:hunter2").unwrap_err();
+    assert!(error.contains("write USER:PASSWORD into a file") && !error.contains("hunter2"), "{error}");
 }

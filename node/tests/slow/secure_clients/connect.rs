@@ -23,7 +23,7 @@ fn embedded_worker_has_only_the_rights_of_its_logins_and_connectors_override_onl
         jaas("admin")
     );
     node.write("worker", &format!("{}{prefixed}\n{WORKER}\nlisteners=http://{rest}", node.login("alice")));
-    let node = node.start("", "--connect worker");
+    let node = node.start("", "--connect worker --http-auth none");
     node.add_user("alice", &[]);
     node.add_user("bob", &["--consumer --topic t --group connect-sink"]);
     node.add_user("writer", &["--operation write --topic t"]);
