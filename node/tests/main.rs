@@ -25,6 +25,7 @@ mod log_format;
 mod metrics;
 mod open_port;
 mod peer_port;
+mod permissions;
 mod plugin_new;
 mod portable_io;
 mod processes;

@@ -23,6 +23,7 @@ use tidelog_broker::broker::Boot;
 use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_service::durability::sync_all;
 use tidelog_service::warn;
+use tidelog_tls::private::Audience;
 
 use crate::disk::{is_full, space};
 use crate::error::{RESTORE, StartError, disk_full_message};
@@ -105,6 +106,11 @@ impl DataDir {
         }
         if meta.boots >= BOOTS_MAX {
             return Err(StartError::WornOut { directory: path.to_owned(), boots: meta.boots });
+        }
+        // Earlier releases have left the modes to the umask, and so does a copy with `cp`.
+        if let Err(error) = Audience::of(path).restrict_entries(path) {
+            let directory = path.display();
+            warn!("other users may be able to read the files in {directory} ({error}): run `chmod -R go= {directory}`");
         }
         meta.boots += 1;
         let bad = |why: &str| StartError::BadIdentity { file: path.join(META), why: why.to_owned() };
@@ -259,12 +265,7 @@ impl Drop for Lock {
 /// Locks the directory. Fails without blocking if another process holds the lock.
 fn lock(path: &Path) -> Result<Lock, StartError> {
     let file = path.join(LOCK);
-    let lock = OpenOptions::new()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&file)
-        .map_err(|error| StartError::file("write", &file, error))?;
+    let lock = open_or_create(&file).map_err(|error| StartError::file("write", &file, error))?;
     match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Lock(lock)),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(StartError::Locked { directory: path.to_owned() }),
@@ -341,9 +342,14 @@ fn write(path: &Path, meta: &Meta) -> Result<(), StartError> {
     sync_directory(path).map_err(|error| StartError::file("sync", path, error))
 }
 
+/// Opens a file of a data directory for writing. Other users cannot read one that it creates.
+pub fn open_or_create(path: &Path) -> io::Result<File> {
+    Audience::of_parent(path).open(OpenOptions::new().create(true).truncate(false).write(true), path)
+}
+
 /// Overwrites a file in place and syncs it. Creates the file if it is missing.
 fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
+    let mut file = open_or_create(path)?;
     if file.metadata()?.len() == 0 {
         // Otherwise btrfs stores the text with the inode, where it cannot be overwritten on a full disk.
         space::preallocate(&file, 0, text.len() as u64, u64::MAX)?;

@@ -171,7 +171,7 @@ pub(crate) fn was_in_use(data_dir: &Path) -> bool {
 pub(crate) fn set_in_use(data_dir: &Path, is_in_use: bool) {
     let file = data_dir.join(IN_USE_FILE);
     if is_in_use {
-        let _ = std::fs::File::create(file);
+        let _ = crate::data_dir::open_or_create(&file);
     } else if std::fs::remove_file(file).is_ok() {
         warn!(
             "this node no longer has an object store, so it cannot upload or read the old records of tiered topics: \

@@ -1,4 +1,6 @@
 //! A store in a folder. An object is a file, which is synced and read back before it gets its name.
+//!
+//! The root may hold other files, so its mode is never changed. The objects and their directories are private.
 
 use std::fs::{self, DirBuilder, File};
 use std::hash::{BuildHasher as _, RandomState};
@@ -10,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use tidelog_tls::private::Audience;
 
 use crate::{Backend, Error, OBJECT_BYTES_MAX, Page};
 
@@ -72,11 +75,8 @@ impl Folder {
     }
 
     /// Creates the directories of a name. Unlike `create_dir_all`, this never creates the root.
-    fn create_directories(&self, name: &str) -> io::Result<()> {
-        directories(name).try_for_each(|directory| match fs::create_dir(self.root.join(directory)) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-            result => result,
-        })
+    fn create_directories(&self, name: &str, audience: Audience) -> io::Result<()> {
+        directories(name).try_for_each(|directory| audience.create_folder(&self.root.join(directory)))
     }
 
     fn write(&self, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -84,9 +84,10 @@ impl Folder {
         if self.holds(&self.root.join(name), bytes).unwrap_or(false) {
             return self.sync_directories(name);
         }
-        self.create_directories(temporary)?;
+        let audience = Audience::of(&self.root);
+        self.create_directories(temporary, audience)?;
         let temporary = self.root.join(temporary);
-        let mut file = File::create_new(&temporary)?;
+        let mut file = audience.open(File::options().write(true).create_new(true), &temporary)?;
         self.remove_abandoned_files(file.metadata()?.modified()?);
         file.write_all(bytes)?;
         self.sync(&file)?;
@@ -94,7 +95,8 @@ impl Folder {
         if !self.holds(&temporary, bytes)? {
             return Err(io::Error::other("a file was read back with other bytes than were written"));
         }
-        let rename = || self.create_directories(name).and_then(|()| fs::rename(&temporary, self.root.join(name)));
+        let rename =
+            || self.create_directories(name, audience).and_then(|()| fs::rename(&temporary, self.root.join(name)));
         for _ in 1..RENAME_ATTEMPTS {
             if if_found(rename())?.is_some() {
                 return self.sync_directories(name);

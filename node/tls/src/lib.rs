@@ -1,5 +1,6 @@
 //! Builds rustls configurations from Kafka's `ssl.*` settings. The node and its connectors share this crate, so that
-//! they accept the same key stores and verify certificates in the same way.
+//! they accept the same key stores and verify certificates in the same way. Its module [`private`] protects
+//! data at rest, for the broker, the workers and the object stores.
 
 mod algorithms;
 pub mod certificate;
@@ -12,6 +13,7 @@ mod jks;
 mod key;
 mod pem;
 mod pkcs12;
+pub mod private;
 mod renewal;
 mod secp521r1;
 mod settings;

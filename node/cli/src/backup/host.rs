@@ -87,8 +87,7 @@ impl Stores {
                 return request(self.remote.as_ref().ok_or_else(|| Failure::Refused(hint.to_owned()))?, &command);
             }
             Op::Write(file, at, bytes) => {
-                let opened =
-                    File::options().create(true).truncate(false).write(true).open(self.data_dir.join(file.name()));
+                let opened = tidelog_server::data_dir::open_or_create(&self.data_dir.join(file.name()));
                 (file, opened.and_then(|opened| opened.write_all_at(&bytes, at)).map(|()| Vec::new()))
             }
             Op::Read(file, at, len) => {

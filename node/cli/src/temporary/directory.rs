@@ -3,9 +3,10 @@
 //! A shell in a process group of its own reads a pipe from this process. The system closes the pipe however this
 //! process ends, and the shell then cleans up. On a system without `/bin/sh`, only an orderly exit does.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -37,7 +38,9 @@ struct Watchdog(Child);
 
 impl Directory {
     pub(crate) fn new(prefix: &str) -> Result<Self, CommandError> {
-        let directory = TempDir::with_prefix(prefix).map_err(|error| {
+        // It holds passwords and keys beside the data.
+        let directory = tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir();
+        let directory = directory.map_err(|error| {
             format!("could not create a temporary directory ({error}): set TMPDIR to another place")
         })?;
         let mut shell = Command::new("/bin/sh");

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tidelog_broker::disk::DiskError;
 use tidelog_protocol::id::FileId;
 use tidelog_service::durability::is_data_discarded;
+use tidelog_tls::private::Audience;
 
 use super::counts::Counts;
 use super::space;
@@ -41,6 +42,7 @@ pub struct Files {
     direct_refused: AtomicBool,
     /// The first error of a background sync, which had no command to report it to.
     writeback_error: OnceLock<String>,
+    audience: Audience,
     counts: Arc<Counts>,
     /// The memory for reads.
     pub(super) pool: BufferPool,
@@ -70,6 +72,7 @@ impl Files {
             open: Mutex::new(HandleCache { handles: BTreeMap::new(), uses: 0, capacity: files_max }),
             direct_refused: AtomicBool::new(is_data_discarded()),
             writeback_error: OnceLock::new(),
+            audience: Audience::of(path),
             counts: Arc::default(),
             pool: BufferPool::default(),
         })
@@ -213,11 +216,11 @@ impl Files {
         }
         let mut options = OpenOptions::new();
         let (options, path) = (configure(options.read(true).write(true)), self.path.join(id.name()));
-        let mut opened = options.open(&path);
+        let mut opened = self.audience.open(options, &path);
         // Another part of the process has exceeded its file descriptor budget. Evict handles one at a time until the
         // open succeeds: other threads may grab each descriptor that is freed.
         while opened.as_ref().is_err_and(is_out_of_files) && self.lock().evict_oldest() {
-            opened = options.open(&path);
+            opened = self.audience.open(options, &path);
         }
         let file = Arc::new(opened?);
         if access == Access::Random {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use tidelog_protocol::id::{FileId, FileKind};
 use tidelog_protocol::rng::Rng;
 use tidelog_service::durability::is_data_discarded;
+use tidelog_tls::private::Audience;
 
 use crate::platform::platform;
 
@@ -105,8 +106,8 @@ fn claim(directory: &Path, path: &Path, len: u64, can_replace: bool) -> io::Resu
 
 /// Replaces a file with a copy, because only an empty file can get the attribute `No_COW`.
 fn replace(directory: &Path, path: &Path, file: &File, len: u64) -> io::Result<()> {
-    let copy = File::create_new(directory.join(REPLACEMENT))?;
-    copy.set_permissions(file.metadata()?.permissions())?;
+    let copy =
+        Audience::of(directory).open(OpenOptions::new().write(true).create_new(true), &directory.join(REPLACEMENT))?;
     preallocate(&copy, 0, len, EXTENT_BYTES)?;
     // `io::copy` could share the extents instead.
     let mut buffer = vec![0; EXTENT_BYTES as usize];
@@ -142,7 +143,7 @@ pub(crate) fn fill_ballast(directory: &Path, free: u64) -> io::Result<()> {
     if pieces.is_empty() || is_data_discarded() {
         return Ok(());
     }
-    let file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
+    let file = Audience::of(directory).open(OpenOptions::new().create(true).truncate(false).write(true), &path)?;
     // Zeros would not survive compression or a sparse copy.
     let mut rng = Rng::stream(0, &[]);
     let piece: Vec<u8> = (0..BALLAST_PIECE_BYTES / 8).flat_map(|_| rng.next_u64().to_le_bytes()).collect();

@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use tidelog_connect::{is_java, sidecar_path};
 use tidelog_service::durability::{sync_all, sync_data};
 use tidelog_service::warn;
+use tidelog_tls::private::Audience;
 
 /// Returns the path of the offsets file to write, and the stored offsets.
 ///
@@ -28,6 +29,8 @@ pub(super) fn load(named: &Path) -> io::Result<(PathBuf, Vec<u8>)> {
     };
     let known = read(named)?;
     if !is_java(&known) {
+        // Source offsets can hold keys of rows. The file may be missing, or belong to another user.
+        let _ = Audience::of_parent(named).restrict(named);
         return Ok((named.to_owned(), known));
     }
     let own = PathBuf::from(sidecar_path(&named.to_string_lossy()));
@@ -65,7 +68,8 @@ pub(super) fn save(file: &Path, bytes: &[u8], anew: bool) -> io::Result<()> {
         return sync_data(&file);
     }
     let new = PathBuf::from(format!("{}.new", file.display()));
-    let mut written = File::create(&new)?;
+    let mut written =
+        Audience::of_parent(&new).open(OpenOptions::new().write(true).create(true).truncate(true), &new)?;
     written.write_all(bytes)?;
     sync_all(&written)?;
     fs::rename(&new, file)?;
