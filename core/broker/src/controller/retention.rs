@@ -152,7 +152,7 @@ pub(crate) fn apply_to_defaults(image: &Image, defaults: &mut Overrides) {
 }
 
 /// Returns a message for the operator about each setting of a member that is not in effect.
-pub(crate) fn warnings(image: &Image, node: NodeId) -> Vec<String> {
+pub(crate) fn warnings(image: &Image, node: NodeId, is_running: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     if image.level < FeatureLevel::LAST_COPY || !image.role(node).is_broker() {
         return warnings;
@@ -160,8 +160,9 @@ pub(crate) fn warnings(image: &Image, node: NodeId) -> Vec<String> {
     let stated = image.retention.stated.get(&node);
     let Some(values) = image.retention.values() else {
         if stated.is_none() {
-            warnings
-                .push(format!("nothing expires until broker {node} has registered its settings: start or remove it"));
+            // A running broker registers by itself, a moment after the upgrade.
+            let remedy = if is_running { "" } else { ": start or remove it" };
+            warnings.push(format!("nothing expires until broker {node} has registered its settings{remedy}"));
         }
         return warnings;
     };

@@ -283,7 +283,7 @@ pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember>
             member.store_error_age_ms = age.as_millis() as i64;
         }
         member.problem = cx.view.problem(node).unwrap_or_default();
-        member.warnings = retention::warnings(image, node);
+        member.warnings = retention::warnings(image, node, member.is_running);
         let reading = if node == cx.config.node { Some(cx.now) } else { cx.view.clock(node) };
         member.warnings.extend(reading.and_then(|reading| cluster_time::warning(node, reading, cx.now.mono, cx.time)));
         if cx.view.founds_alone(node) && image.controllers().len() > 1 {

@@ -208,6 +208,9 @@ fn upgrade_deletes_nothing_until_all_brokers_have_registered_their_settings() {
     cluster.cut_off.insert(THREE);
     cluster.pass(Duration::from_secs(2));
     upgrade(&mut cluster);
+    for member in cluster.members().into_iter().filter(|member| member.is_running) {
+        assert!(member.warnings.iter().all(|warning| !warning.contains("remove it")), "{member:?}");
+    }
     assert_eq!(records_after(&mut cluster, 30 * DAY_MS), 1);
     assert_eq!(warnings(&mut cluster), ["nothing expires until broker 3 has registered its settings"]);
     cluster.cut_off.clear();
