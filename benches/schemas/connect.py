@@ -49,7 +49,7 @@ def measure(broker: Broker, converter: Settings, total: int) -> Figures:
             lines = itertools.accumulate(file.read().count(b"\n") for _ in itertools.count())
             sink = {"connector.class": "FileStreamSink", "topics": topic, "file": path}
             read = measure_task(worker, {**sink, **common}, lambda: next(lines), total)
-    broker.cli("topic", "delete", topic)
+    broker.cli("topic", "delete", topic, "--accept-data-loss")
     return {
         "Source, records per second": written[0], "Source, worker CPU in µs per record": written[1],
         "Sink, records per second": read[0], "Sink, worker CPU in µs per record": read[1],

@@ -58,7 +58,7 @@ impl Settings {
                 heartbeat: Duration::from_secs(1),
                 ..GroupConfig::new("")
             },
-            isolation_level: IsolationLevel::default(),
+            isolation_level: IsolationLevel::ReadCommitted,
             fetch_timeout: Duration::from_secs(1),
             fetch_bytes_max: 4 * 1024 * 1024,
             instance_timeout: Duration::from_secs(300),

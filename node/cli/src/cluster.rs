@@ -56,7 +56,7 @@ pub(crate) enum ClusterCommand {
         /// Node ID of the broker, as shown by `tidelog cluster status`
         #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
         node: u32,
-        /// Admit the broker even if its former data directory has the only replica of a partition
+        /// Admit the broker even if records may be only in its former data directory
         #[arg(long)]
         accept_data_loss: bool,
         /// Connection and output flags.
@@ -140,6 +140,9 @@ pub(crate) enum ClusterCommand {
         /// Give up the records that neither the store nor the replicas have; consumers then skip their offsets
         #[arg(long)]
         accept_data_loss: bool,
+        /// Confirm that no other copy of this cluster needs the objects in the store
+        #[arg(long)]
+        abandon_other_copies: bool,
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
@@ -152,8 +155,10 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
             client.run(client.config(), async |mut driver| status(&mut driver, client.json).await)
         }
         ClusterCommand::Health { wait, client } => health::run(&client, wait),
-        ClusterCommand::TakeOverStore { accept_data_loss, client } => client
-            .run(client.config(), async |mut driver| takeover::run(&mut driver, accept_data_loss, client.json).await),
+        ClusterCommand::TakeOverStore { accept_data_loss, abandon_other_copies, client } => client
+            .run(client.config(), async |mut driver| {
+                takeover::run(&mut driver, accept_data_loss, abandon_other_copies, client.json).await
+            }),
         ClusterCommand::Config(args) => configs::run(args),
         ClusterCommand::Admit { node, accept_data_loss, client } => client.run(client.config(), async |mut driver| {
             admit(&mut driver, NodeId(node), accept_data_loss, client.json).await
@@ -318,13 +323,13 @@ async fn admit(driver: &mut Driver, node: NodeId, accepts_data_loss: bool, json:
     };
     let at_risk = state.topics.iter().filter(|topic| topic.partitions.iter().any(lacks_majority));
     let at_risk: Vec<&str> = at_risk.map(|topic| topic.name.as_str()).collect();
-    if !at_risk.is_empty() {
+    if !at_risk.is_empty() && !accepts_data_loss {
         let risk = format!(
-            "the former data directory of broker {node} can never be used again, and these topics have partitions \
-             without a majority in sync on other brokers: {}",
+            "the former data directory of broker {node} can never be used again, and may have the only copy of records \
+             in these topics, which lack a majority in sync on other brokers: {}",
             at_risk.join(", ")
         );
-        crate::risks::confirm(&risk, json)?;
+        crate::risks::require_yes(&format!("admit broker {node}"), &risk, "--accept-data-loss")?;
     }
     let operation = Operation::Admit { node, directory: pending.directory };
     driver.run(operation).await.map_err(|failure| operation_error(&format!("admit broker {node}"), &failure))?;

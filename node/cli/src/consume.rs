@@ -35,9 +35,6 @@ use tidelog_service::limits;
 /// The flags with which a group decides what the command reads.
 const GROUP_FLAGS: [&str; 4] = ["group", "group_protocol", "share_group", "acknowledge"];
 
-/// The first millisecond of 1971. A smaller time is probably a year, a date without dashes, or seconds.
-const END_OF_1970: i64 = 365 * 86_400_000;
-
 /// Arguments of `tidelog consume`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ConsumeArgs {
@@ -59,7 +56,7 @@ pub(crate) struct ConsumeArgs {
     #[arg(allow_negative_numbers = true)]
     offset: Vec<Bounds>,
     /// Start at the first record at or after this time: a date such as 2026-03-01T12:00:00 (UTC unless an offset
-    /// follows), a duration before now such as 2h, or milliseconds since the Unix epoch
+    /// follows), a duration before now such as 2h, or a Unix time
     #[arg(long, visible_alias = "since", value_name = "TIME", value_parser = values::time)]
     pub(crate) from_timestamp: Option<i64>,
     /// Stop each partition before its first record at or after this time, and exit; the default start is then the
@@ -112,13 +109,13 @@ pub(crate) struct ConsumeArgs {
     /// Exit after this many records
     #[arg(short = 'n', long, visible_short_alias = 'c', alias = "num", value_name = "N")]
     pub(crate) max_messages: Option<usize>,
-    /// Exit on reaching the end offsets that the partitions had when the command started; without a group, the default
-    /// start is then the beginning; with --share-group, exit once no record is available
+    /// Exit on reaching the end offsets that the partitions had when the command started; the default start is then
+    /// the beginning; with --share-group, exit once no record is available
     #[arg(short, long)]
     pub(crate) exit_at_end: bool,
     /// Select which records of transactions to print; read_committed omits aborted ones, and ends each partition before
     /// its first open transaction
-    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted", value_parser = isolation_level_parser())]
+    #[arg(long, value_name = "LEVEL", default_value = "read_committed", value_parser = isolation_level_parser())]
     pub(crate) isolation_level: IsolationLevel,
     /// Format each record with %t topic, %p partition, %o offset, %k key, %s or %v value, %K and %S their lengths (-1
     /// for null), %T timestamp, %h headers, and the escapes %% \n \t \\; with --table the default is %k\t%s\n
@@ -146,7 +143,7 @@ pub(crate) struct ConsumeArgs {
     pub(crate) client: ClientArgs,
     #[command(flatten)]
     regex: Regex,
-    /// Omit the records of aborted and open transactions, as --isolation-level read_committed does
+    /// Omit the records of aborted and open transactions, which is the default
     #[arg(long, conflicts_with_all = ["isolation_level", "share_group", "acknowledge"])]
     read_committed: bool,
 }
@@ -185,8 +182,8 @@ impl ConsumeArgs {
             (Some(start), _) => start,
             (_, Some(at)) => Start::At(OffsetSpec::Timestamp(Timestamp(at))),
             _ if self.from_beginning || self.bounds.stop.is_some() => Start::At(OffsetSpec::Earliest),
-            // This read would find nothing from the end. A group would commit that end, which a script may rely on.
-            _ if self.exit_at_end && self.group.is_none() => Start::At(OffsetSpec::Earliest),
+            // This read would find nothing from the end, and a group would commit that end.
+            _ if self.exit_at_end => Start::At(OffsetSpec::Earliest),
             _ => Start::At(OffsetSpec::Latest),
         }
     }
@@ -236,7 +233,7 @@ impl ConsumeArgs {
         Ok(())
     }
 
-    /// Refuses topics and times that cannot be meant, and warns of unlikely times.
+    /// Refuses topics and times that cannot be meant.
     fn check_selection(&self, is_regex: bool) -> Result<(), CommandError> {
         if let Some(list) =
             self.topics().iter().find(|topic| topic.contains(',') && !is_regex && !topic.starts_with('^'))
@@ -246,15 +243,6 @@ impl ConsumeArgs {
                 "invalid topic name {list}: separate topics with spaces, as in `tidelog consume {names}`"
             )
             .into());
-        }
-        for (flag, time) in [("--since", self.from_timestamp), ("--until", self.until)] {
-            // Scripts pass 0 or 1 to mean the beginning.
-            if let Some(millis @ 2..END_OF_1970) = time {
-                tidelog_service::warn!(
-                    "{flag} is in 1970, {millis} milliseconds after the Unix epoch: write a date as in 2026-12-31, or \
-                     multiply seconds by 1000"
-                );
-            }
         }
         if self.from_timestamp.zip(self.until).is_some_and(|(since, until)| since > until) {
             return Err("--since is later than --until, so no record can match: swap them".to_owned().into());

@@ -3,7 +3,6 @@
 mod add_partitions;
 mod delete_records;
 mod describe;
-mod guard;
 mod restore;
 mod sizes;
 mod tiers;
@@ -25,7 +24,7 @@ use super::error::{CommandError, Failures};
 use super::names::{MoreTopics, TopicFlag};
 use super::output::{self, Rows, or_dash};
 use super::produce::{self, ProduceArgs};
-use super::risks::warn_of_two_replicas;
+use super::risks::{Consent, warn_of_two_replicas};
 use super::topic_pattern::Regex;
 use super::values;
 use add_partitions::{AddPartitionsArgs, add_partitions};
@@ -33,9 +32,9 @@ use delete_records::Before;
 use delete_records::{TrimArgs, trim_prefix};
 pub(crate) use describe::TopicFilters;
 pub(super) use describe::is_tiered;
-pub(super) use guard::Force;
 use restore::{RestoreArgs, restore};
 use tidelog_service::client::Driver;
+use tidelog_service::losses::{self, Loss, TopicChange};
 
 /// Arguments of `tidelog topic`.
 #[derive(Clone, Debug, Args)]
@@ -139,7 +138,7 @@ pub(crate) enum TopicCommand {
         #[command(flatten)]
         client: ClientArgs,
         #[command(flatten)]
-        force: Force,
+        consent: Consent,
     },
     /// Delete the oldest records of a topic
     DeleteRecords {
@@ -161,7 +160,7 @@ pub(crate) enum TopicCommand {
         #[command(flatten)]
         client: ClientArgs,
         #[command(flatten)]
-        force: Force,
+        consent: Consent,
     },
     /// Delete topics and all their records
     #[command(visible_alias = "rm")]
@@ -182,7 +181,7 @@ pub(crate) enum TopicCommand {
         #[command(flatten)]
         regex: Regex,
         #[command(flatten)]
-        force: Force,
+        consent: Consent,
     },
     /// Write each line of stdin to a topic, as `tidelog produce` does
     Produce(Box<ProduceArgs>),
@@ -226,7 +225,7 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
                 failures.finish()
             })
         }
-        TopicCommand::Alter { name, named, configs, defaults, partitions, if_exists, client, force } => {
+        TopicCommand::Alter { name, named, configs, defaults, partitions, if_exists, client, consent } => {
             let name = named.or_argument(&name);
             if configs.is_empty() && defaults.is_empty() && partitions.is_none() {
                 let hint = "pass --config KEY=VALUE, --delete-config KEY or --partitions N";
@@ -236,22 +235,22 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
             let configs: Vec<_> = set.chain(defaults.into_iter().map(|key| (key, None))).collect();
             client.run(client.config(), async |mut driver| {
                 if partitions.is_some() {
-                    force.check(&mut driver, "add partitions to", &name).await?;
+                    consent.check(&mut driver, &name, TopicChange::AddPartitions).await?;
                 }
-                force.check_configs(&mut driver, &name, &configs).await?;
+                consent.check(&mut driver, &name, TopicChange::Configs(&configs)).await?;
                 let changed = alter(&mut driver, &name, partitions, configs, if_exists).await?;
                 print_change(client.json, &name, "changed", changed)
             })
         }
-        TopicCommand::DeleteRecords { name, named, before, partition, client, force } => {
+        TopicCommand::DeleteRecords { name, named, before, partition, client, consent } => {
             client.run_on_brokers(client.config(), async |mut driver| {
                 let name = named.or_argument(&name);
-                delete_records::run(&mut driver, &name, (partition.as_slice(), before), force, client.json).await
+                delete_records::run(&mut driver, &name, (partition.as_slice(), before), consent, client.json).await
             })
         }
-        TopicCommand::Delete { name, more, if_exists, client, regex, force } => client
+        TopicCommand::Delete { name, more, if_exists, client, regex, consent } => client
             .run(client.config(), async |mut driver| {
-                delete(&mut driver, more.after(&name), regex, force, if_exists, client.json).await
+                delete(&mut driver, more.after(&name), regex, consent, if_exists, client.json).await
             }),
         TopicCommand::Produce(args) => produce::run(*args),
         TopicCommand::Consume(args) => consume::run(*args),
@@ -265,26 +264,41 @@ async fn delete(
     driver: &mut Driver,
     names: Vec<String>,
     regex: Regex,
-    force: Force,
+    consent: Consent,
     if_exists: bool,
     json: bool,
 ) -> Result<(), CommandError> {
-    let mut failures = Failures::default();
-    for name in regex.select(driver, names).await? {
-        if regex.regex && !force.allows_match(driver, &name).await {
-            continue;
-        }
-        let deleted = async {
-            if !regex.regex {
-                force.check(driver, "delete", &name).await?;
+    let mut topics = regex.select(driver, names.clone()).await?;
+    let mut losses =
+        if consent.is_given() && !regex.regex { Vec::new() } else { losses::of_deletion(driver, &topics).await };
+    if regex.regex {
+        // The flag that a script needs for any pattern must not also cost it the state of a service.
+        for loss in &losses {
+            if let Loss::State { topic, owner } = loss
+                && !names.contains(topic)
+            {
+                tracing::warn!(
+                    target: "tidelog::cli::topic::guard",
+                    "skipping topic {topic}, which holds the state of {owner}: name it to delete it"
+                );
+                topics.retain(|it| it != topic);
             }
+        }
+        losses.retain(|loss| topics.iter().any(|it| loss.topic() == Some(it)));
+        let mut texts: Vec<String> = losses.drain(..).map(|loss| loss.to_string()).collect();
+        if topics.iter().any(|topic| !names.contains(topic)) {
+            texts.insert(0, format!("this deletes {} topic(s): {}", topics.len(), topics.join(", ")));
+        }
+        consent.require("delete topics by a pattern", &texts)?;
+    }
+    let mut failures = Failures::default();
+    for name in topics {
+        let deleted = async {
+            let action = format!("delete topic {name}");
+            let own: Vec<&Loss> = losses.iter().filter(|loss| loss.topic() == Some(&name)).collect();
+            consent.require(&action, &own)?;
             let operation = Operation::DeleteTopic { name: name.clone() };
-            print_change(
-                json,
-                &name,
-                "deleted",
-                change(driver, operation, &format!("delete topic {name}"), if_exists).await?,
-            )
+            print_change(json, &name, "deleted", change(driver, operation, &action, if_exists).await?)
         };
         failures.report(deleted.await)?;
     }

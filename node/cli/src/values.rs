@@ -65,6 +65,11 @@ fn size_bytes(text: &str) -> Option<u64> {
     quantity(text, |unit| SIZE_UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)).map(|(_, it)| *it))
 }
 
+/// Parses a duration that must have a unit, and returns its milliseconds.
+pub(super) fn duration(text: &str) -> Result<u64, &'static str> {
+    duration_ms(text).ok_or("expected a duration with a unit, as in 500ms, 2s, 12h or 30d")
+}
+
 /// Returns a parser for a number of seconds, or a duration such as `5m`.
 pub(super) fn seconds(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32, String> + Clone + Send + Sync {
     move |text: &str| {
@@ -87,21 +92,10 @@ pub(super) fn size<T: TryFrom<u64> + 'static>(
     }
 }
 
-/// Parses a date, milliseconds since the Unix epoch, `now`, or a duration before now. Returns such milliseconds.
+/// Parses a date, a Unix time, `now`, or a duration before now. Returns milliseconds since the Unix epoch.
 pub(super) fn time(text: &str) -> Result<i64, String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     time_at(text, i64::try_from(now.as_millis()).unwrap_or(i64::MAX))
-}
-
-/// Like [`time`], but as in rpk, the digits of a number tell seconds from milliseconds and nanoseconds.
-pub(super) fn rpk_time(text: &str) -> Option<i64> {
-    match (text.parse::<i64>(), text.len()) {
-        (Ok(seconds @ 0..), 10) => Some(seconds * 1_000),
-        (Ok(millis @ 0..), 13) => Some(millis),
-        (Ok(nanos @ 0..), 19) => Some(nanos / 1_000_000),
-        (Ok(_), _) => None,
-        (Err(_), _) => time(text).ok(),
-    }
 }
 
 fn time_at(text: &str, now: i64) -> Result<i64, String> {
@@ -244,11 +238,11 @@ mod tests {
     #[test]
     fn time_is_a_date_or_a_duration_before_now() {
         for (text, expected) in
-            [("now", 9_000), ("2s", 7_000), ("-2s", 7_000), ("7d", 0), ("5", 5), ("1970-01-02T00:00:00Z", 86_400_000)]
+            [("now", 9_000), ("2s", 7_000), ("-2s", 7_000), ("7d", 0), ("1970-01-02T00:00:00Z", 86_400_000)]
         {
             assert_eq!(time_at(text, 9_000), Ok(expected), "{text}");
         }
-        assert!(["", "-5", "yesterday"].into_iter().all(|text| time_at(text, 9_000).is_err()));
+        assert!(["", "5", "-5", "yesterday"].into_iter().all(|text| time_at(text, 9_000).is_err()));
     }
 
     #[test]

@@ -116,7 +116,7 @@ def test_one_node_is_backed_up_restored_and_pruned(store: Path) -> None:
 
     with restore(store, Broker(settings=settings)) as node:
         assert is_paused(node)
-        node.cli("topic", "alter", "events", "--config", "retention.ms=1")
+        node.cli("topic", "alter", "events", "--config", "retention.ms=1", "--accept-data-loss")
         observer = Observer(node.address)
         assert observer.committed_offset("readers", "events", COMMITTED) == 42
         assert not observer.is_stable("payments")

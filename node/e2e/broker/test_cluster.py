@@ -180,7 +180,9 @@ def test_broker_with_a_wiped_disk_votes_again_once_it_is_admitted(cluster: Clust
     victim.spawn()
     until("its request for admission", lambda: any(it["node"] == 2 and it["asks"] for it in cluster.controllers()))
     assert not victim.is_ready()
-    cluster.cli("cluster", "admit", 2)
+    # It is refused until the other brokers are in sync.
+    admit = ("cluster", "admit", 2, "--bootstrap-server", cluster.bootstrap)
+    until("the admission", lambda: attempt(TIDELOG, *admit, timeout=30).returncode == 0)
     victim.wait_until_ready()
     cluster.await_writable("admitted")
     # Without this broker, a majority needs the admitted one.

@@ -85,7 +85,7 @@ def test_records_are_printed_as_json_until_they_are_deleted_from_an_altered_topi
     node.cli("topic", "alter", "a", "--partitions", 4, "--config", "retention.ms=3600000")
     text = node.cli("topic", "describe", "a")
     assert text.count("\npartition ") == 4 and "config retention.ms=3600000" in text.splitlines()
-    refusal = failure(node, "topic", "alter", "a", "--partitions", 2, "--config", "retention.ms=1")
+    refusal = failure(node, "topic", "alter", "a", "--partitions", 2, "--config=retention.ms=1", "--accept-data-loss")
     assert "would not be an increase" in refusal
     assert "config retention.ms=3600000" in node.cli("topic", "describe", "a").splitlines()
     node.cli("topic", "delete-records", "a", "--before", "end")

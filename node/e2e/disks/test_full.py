@@ -17,7 +17,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting a file syste
 DELETIONS = {
     "topic": ["topic", "delete", "old"],
     "records": ["topic", "delete-records", "old", "--before=end"],
-    "retention": ["topic", "alter", "old", "--config=retention.bytes=1000000"],
+    "retention": ["topic", "alter", "old", "--config=retention.bytes=1000000", "--accept-data-loss"],
 }
 
 

@@ -35,6 +35,8 @@ pub mod damage;
 #[cfg(not(madsim))]
 pub mod datetime;
 #[cfg(not(madsim))]
+pub mod losses;
+#[cfg(not(madsim))]
 pub mod record_json;
 #[cfg(not(madsim))]
 pub mod state_topics;

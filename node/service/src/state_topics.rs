@@ -1,7 +1,7 @@
 //! Recognizes the topics in which the schema registry, Connect and streaming SQL keep their state.
 //!
 //! It needs only Kafka's protocol, so it also finds services in other processes. Each service is a member of a group
-//! while it runs.
+//! while it runs. The topics of a stopped one are recognized by their names or their first records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::Value as Json;
 use tidelog_client::call::{self, Call, Output};
 use tidelog_client::scan::{Scan, Selection};
-use tidelog_client::{Consumed, Failure, GroupListing, OffsetSpec};
+use tidelog_client::{Consumed, Failure, GroupListing, IsolationLevel, OffsetSpec};
 use tidelog_protocol::kafka::ErrorCode;
 
 use crate::client::Driver;
@@ -25,15 +25,15 @@ const SQL_PREFIX: &str = "_tidelog-sql-";
 const USUAL_WORKER_TOPICS: [&str; 3] = ["connect-configs", "connect-offsets", "connect-status"];
 /// How much of a topic is searched.
 const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
-const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
+/// How many records of a topic are examined for the signs of a stopped service.
+const SAMPLE_RECORDS: usize = 100;
+pub(crate) const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
 
 /// A service that has topics of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
     /// The schema registry.
     Registry,
-    /// A schema registry that has written to the topic, and is not known to run.
-    FormerRegistry,
     /// A cluster of Connect workers.
     Connect,
     /// A service of SQL servers.
@@ -41,15 +41,10 @@ pub enum Owner {
 }
 
 impl Owner {
-    /// Returns whether a change that destroys the topic must be forced. Otherwise it deserves a warning.
-    pub fn is_running(self) -> bool {
-        self != Self::FormerRegistry
-    }
-
     /// Returns a short name for lists.
     pub fn label(self) -> &'static str {
         match self {
-            Self::Registry | Self::FormerRegistry => "schema registry",
+            Self::Registry => "schema registry",
             Self::Connect => "Connect",
             Self::Sql => "SQL",
         }
@@ -58,9 +53,7 @@ impl Owner {
     /// Returns a clause on what is lost with the topic's records, without a capital letter or a period.
     pub fn loss(self) -> &'static str {
         match self {
-            Self::Registry | Self::FormerRegistry => {
-                "without it, existing records cannot be decoded, or are decoded with the wrong schema"
-            }
+            Self::Registry => "without it, existing records cannot be decoded, or are decoded with the wrong schema",
             Self::Connect => "without it, the workers stop, and lose connectors, offsets or states",
             Self::Sql => "without it, streams, tables or the progress of queries are lost",
         }
@@ -72,9 +65,8 @@ impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Registry => "the schema registry",
-            Self::FormerRegistry => "a schema registry that does not seem to run",
-            Self::Connect => "running Connect workers",
-            Self::Sql => "a running SQL server",
+            Self::Connect => "Connect workers",
+            Self::Sql => "a SQL server",
         })
     }
 }
@@ -83,34 +75,58 @@ impl fmt::Display for Owner {
 ///
 /// It sees only what the driver's user may describe. It discards the results of other pending operations.
 pub async fn state_owner(driver: &mut Driver, topic: &str) -> Option<Owner> {
-    // Every service has its topics compacted, so most topics need only this request.
-    match read(driver, call::describe_topic_configs(topic)).await? {
-        Ok(configs) => {
-            let policy = configs.entries.into_iter().find(|entry| entry.name == "cleanup.policy")?.value?;
-            if !policy.contains("compact") {
-                return None;
-            }
+    if !may_be_compacted(driver, topic).await {
+        return None;
+    }
+    if let Some((_, kind)) = sql_topic(topic) {
+        return (kind != "errors").then_some(Owner::Sql);
+    }
+    match owner_by_groups(driver, topic).await {
+        Some(owner) => Some(owner),
+        None => owner_by_records(driver, topic).await,
+    }
+}
+
+/// Like [`state_owner`], but only finds a service that runs.
+pub async fn running_owner(driver: &mut Driver, topic: &str) -> Option<Owner> {
+    if !may_be_compacted(driver, topic).await {
+        return None;
+    }
+    let Some((group, kind)) = sql_topic(topic) else { return owner_by_groups(driver, topic).await };
+    let has_stopped = match read(driver, call::describe_any_group(group)).await {
+        Some(Ok(group)) => group.members.is_empty(),
+        result => matches!(result, Some(Err(Failure::Definite { error: ErrorCode::GroupIdNotFound, .. }))),
+    };
+    (!has_stopped && kind != "errors").then_some(Owner::Sql)
+}
+
+/// Every service has its topics compacted, so most topics need only this request.
+async fn may_be_compacted(driver: &mut Driver, topic: &str) -> bool {
+    match read(driver, call::describe_topic_configs(topic)).await {
+        Some(Ok(configs)) => {
+            let policy = configs.entries.into_iter().find(|entry| entry.name == "cleanup.policy");
+            policy.and_then(|entry| entry.value).is_some_and(|policy| policy.contains("compact"))
         }
-        Err(failure) if failure.is_unauthorized() => {}
-        Err(_) => return None,
+        Some(Err(failure)) => failure.is_unauthorized(),
+        None => false,
     }
-    if let Some((group, kind)) = sql_topic(topic) {
-        let has_stopped = match read(driver, call::describe_any_group(group)).await {
-            Some(Ok(group)) => group.members.is_empty(),
-            result => matches!(result, Some(Err(Failure::Definite { error: ErrorCode::GroupIdNotFound, .. }))),
-        };
-        return (!has_stopped && kind != "errors").then_some(Owner::Sql);
-    }
+}
+
+async fn owner_by_groups(driver: &mut Driver, topic: &str) -> Option<Owner> {
     let groups = active_groups(driver).await;
     if groups.iter().any(|group| registry_topic(group) == Some(topic)) {
         return Some(Owner::Registry);
     }
     for topics in worker_topics(driver, &groups).await {
-        if topics.iter().any(|it| it == topic) || has_connector_with_offsets_in(driver, &topics[0], topic).await {
+        if topics.iter().any(|it| it == topic) {
+            return Some(Owner::Connect);
+        }
+        let connectors = latest_values(driver, &topics[0], "connector-").await;
+        if connectors.values().any(|connector| connector["properties"]["offsets.storage.topic"] == topic) {
             return Some(Owner::Connect);
         }
     }
-    starts_with_registry_record(driver, topic).await.then_some(Owner::FormerRegistry)
+    None
 }
 
 /// The topics of all services, for marks in a list. Unlike [`state_owner`], it takes no request for each topic, and
@@ -136,7 +152,7 @@ impl ServiceTopics {
 }
 
 /// Returns the group of the SQL servers that have a topic of this name, and the last part of the name.
-fn sql_topic(topic: &str) -> Option<(&str, &str)> {
+pub(crate) fn sql_topic(topic: &str) -> Option<(&str, &str)> {
     let (rest, kind) = topic.rsplit_once('-')?;
     let group = match kind {
         "configs" | "offsets" | "statuses" => rest,
@@ -156,40 +172,60 @@ fn registry_topic(group: &GroupListing) -> Option<&str> {
     }
 }
 
-async fn starts_with_registry_record(driver: &mut Driver, topic: &str) -> bool {
+async fn owner_by_records(driver: &mut Driver, topic: &str) -> Option<Owner> {
     let mut scan = Scan::new(Selection::new(topic, OffsetSpec::Earliest));
-    let key = parse(next_record(driver, &mut scan).await.and_then(|record| record.key).as_deref());
-    key["keytype"].is_string() && key["magic"].is_number()
-}
-
-/// Returns whether a connector in the workers' topic `configs` has `topic` as its own `offsets.storage.topic`.
-async fn has_connector_with_offsets_in(driver: &mut Driver, configs: &str, topic: &str) -> bool {
-    let mut scan = Scan::new(Selection::new(configs, OffsetSpec::Earliest));
-    let mut connectors = BTreeSet::new();
-    while let Some(record) = next_record(driver, &mut scan).await {
-        let key = record.key.unwrap_or_default();
-        if key.starts_with(b"connector-")
-            && parse(record.value.as_deref())["properties"]["offsets.storage.topic"].as_str() == Some(topic)
-        {
-            connectors.insert(key);
-        } else {
-            connectors.remove(&key);
+    for _ in 0..SAMPLE_RECORDS {
+        let record = next_record(driver, &mut scan).await?;
+        if let Some(owner) = writer_of(&record.key.unwrap_or_default(), record.value.as_deref()) {
+            return Some(owner);
         }
     }
-    !connectors.is_empty()
+    None
+}
+
+/// Recognizes the records of Confluent's registry and of Kafka's workers, whose formats tidelog's services share.
+fn writer_of(key: &[u8], value: Option<&[u8]>) -> Option<Owner> {
+    let json = parse(Some(key));
+    if json["keytype"].is_string() && json["magic"].is_number() {
+        return Some(Owner::Registry);
+    }
+    let value = parse(value);
+    let is_config = key == b"tidelog-cluster" || (key.starts_with(b"connector-") && value["properties"].is_object());
+    let is_status = key.starts_with(b"status-") && (value["worker_id"].is_string() || value["topic"].is_object());
+    // The key of a source offset is the connector's name and the source partition, in an envelope or without one.
+    let pair = json.get("payload").unwrap_or(&json).as_array().map(Vec::as_slice);
+    let is_offset = matches!(pair, Some([Json::String(_), Json::Object(_)]));
+    (is_config || is_status || is_offset).then_some(Owner::Connect)
+}
+
+/// Returns the latest committed value of each key that starts with `prefix`, by the rest of the key.
+pub(crate) async fn latest_values(driver: &mut Driver, topic: &str, prefix: &str) -> BTreeMap<String, Json> {
+    let level = IsolationLevel::ReadCommitted;
+    let mut scan = Scan::new(Selection { level, ..Selection::new(topic, OffsetSpec::Earliest) });
+    let mut values = BTreeMap::new();
+    while let Some(record) = next_record(driver, &mut scan).await {
+        let key = record.key.unwrap_or_default();
+        let Some(name) = key.strip_prefix(prefix.as_bytes()) else { continue };
+        let name = String::from_utf8_lossy(name).into_owned();
+        match record.value {
+            Some(value) => values.insert(name, parse(Some(&value))),
+            None => values.remove(&name),
+        };
+    }
+    values
 }
 
 fn parse(bytes: Option<&[u8]>) -> Json {
     serde_json::from_slice(bytes.unwrap_or_default()).unwrap_or_default()
 }
 
-/// Returns `None` at the end, after a failure, and for a topic with several partitions.
+/// Returns `None` at the end, and after a failure.
 async fn next_record(driver: &mut Driver, scan: &mut Scan) -> Option<Consumed> {
     loop {
         if let Some(record) = scan.next_record() {
             return Some(record);
         }
-        if scan.partition_count() > 1 || scan.bytes_read() > SCAN_BYTES_MAX {
+        if scan.bytes_read() > SCAN_BYTES_MAX {
             return None;
         }
         let operation = scan.next_operation()?;
@@ -200,7 +236,7 @@ async fn next_record(driver: &mut Driver, scan: &mut Scan) -> Option<Consumed> {
 
 /// Returns the topics of each cluster of Connect workers, starting with that of the configs. Each worker names them in
 /// its metadata as a group member.
-async fn worker_topics(driver: &mut Driver, groups: &[GroupListing]) -> BTreeSet<[String; 3]> {
+pub(crate) async fn worker_topics(driver: &mut Driver, groups: &[GroupListing]) -> BTreeSet<[String; 3]> {
     let groups = groups.iter().filter(|it| it.protocol_type == "connect" && !it.id.starts_with(SQL_PREFIX));
     let calls: Vec<_> = groups.map(|it| call::describe_any_group(&it.id)).collect();
     let groups = read_all(driver, calls).await;
@@ -210,7 +246,7 @@ async fn worker_topics(driver: &mut Driver, groups: &[GroupListing]) -> BTreeSet
 }
 
 /// Returns the groups that have members.
-async fn active_groups(driver: &mut Driver) -> Vec<GroupListing> {
+pub(crate) async fn active_groups(driver: &mut Driver) -> Vec<GroupListing> {
     let clusters = read_all(driver, [call::describe(Some(Vec::new()))]).await;
     let calls: Vec<_> = clusters.iter().flat_map(|it| &it.brokers).map(|it| call::list_all_groups(it.id)).collect();
     let groups = read_all(driver, calls).await;
@@ -218,12 +254,12 @@ async fn active_groups(driver: &mut Driver) -> Vec<GroupListing> {
 }
 
 /// Returns `None` if the broker for the call is unreachable.
-async fn read<T: Output>(driver: &mut Driver, call: Call<T>) -> Option<Result<T, Failure>> {
+pub(crate) async fn read<T: Output>(driver: &mut Driver, call: Call<T>) -> Option<Result<T, Failure>> {
     let wait = driver.timeout();
     driver.request_all([call], wait).await.pop().flatten()
 }
 
 /// Returns the results of the calls that succeed.
-async fn read_all<T: Output>(driver: &mut Driver, calls: impl IntoIterator<Item = Call<T>>) -> Vec<T> {
+pub(crate) async fn read_all<T: Output>(driver: &mut Driver, calls: impl IntoIterator<Item = Call<T>>) -> Vec<T> {
     driver.request_all(calls, UNREACHABLE_MAX).await.into_iter().flatten().flatten().collect()
 }

@@ -145,7 +145,8 @@ impl Topic {
             overrides.map(|config| (text(&config["name"]), text(&config["value"]))).collect();
         assert_eq!(overrides, self.configs, "{name}");
 
-        let mut records = broker.json(&format!("consume {name} --from-beginning --exit-at-end"));
+        let mut records =
+            broker.json(&format!("consume {name} --from-beginning --exit-at-end --isolation-level=read_uncommitted"));
         records.sort_by_key(|record| number(&record["partition"]));
         assert_eq!(records.len(), self.records.len(), "{name}");
         for (record, expected) in records.iter().zip(&self.records) {

@@ -6,6 +6,7 @@ mod causes;
 mod export;
 mod habits;
 mod interruption;
+mod losses;
 mod plugin_install;
 mod profiles;
 mod state_topics;

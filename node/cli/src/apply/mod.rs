@@ -3,7 +3,7 @@
 //! The command first reads every file and has the brokers, the registry and the worker validate it. It changes nothing
 //! unless all files are valid. It then applies topics and subjects before connectors, because a source would create
 //! them with defaults. SQL statements come last.
-//! It never deletes anything, and a second run with the same files makes no change.
+//! It deletes no topic or connector, and a second run with the same files makes no change.
 
 mod config_changes;
 mod declarations;
@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use tidelog_service::losses::Loss;
 use tidelog_service::warn;
 
 use super::change::{Change, Effect};
@@ -32,9 +33,9 @@ use super::client::{ClientArgs, NO_URL, Service, UrlSource, print_json};
 use super::connector::plan::{ConnectorPlan, DeclaredConnector};
 use super::connector::rest::{self, RestClient};
 use super::error::CommandError;
+use super::risks::Consent;
 use super::schema::rest::RegistryClient;
 use super::sql::connection;
-use super::topic::Force;
 use super::{log, output};
 use declarations::Declarations;
 use group_plan::GroupPlan;
@@ -75,7 +76,7 @@ pub(crate) struct ApplyArgs {
     #[arg(value_parser = |text: &str| rest::url(if text == NO_URL { crate::client::SQL_URL } else { text }))]
     pub(crate) sql_url: Option<String>,
     #[command(flatten)]
-    force: Force,
+    consent: Consent,
     /// Connection and output flags.
     #[command(flatten)]
     pub(crate) client: ClientArgs,
@@ -100,7 +101,7 @@ fn apply(args: &ApplyArgs, declared: Declarations, report: &Report) -> Result<()
     let mut worker =
         RestClient::new(&Service::CONNECT.url(named, &properties)?, &properties)?.retrying_rebalances(timeout);
     let mut errors = Vec::new();
-    let topics = plan_topics(args, declared.topics, &mut errors)?;
+    let (topics, losses) = plan_topics(args, declared.topics, &mut errors)?;
     let mut groups = Vec::new();
     if !declared.groups.is_empty() {
         args.client.run(args.client.config(), async |mut driver| {
@@ -121,6 +122,7 @@ fn apply(args: &ApplyArgs, declared: Declarations, report: &Report) -> Result<()
         statements = Some((sql_plan::plan_all(&server, declared.statements, &mut errors)?, server));
     }
     require_valid(&errors)?;
+    require_consent(args, &losses)?;
 
     let mut effects = topics.iter().map(|topic| topic.effect).chain(groups.iter().map(GroupPlan::effect));
     if args.dry_run || effects.all(|effect| effect == Effect::Unchanged) {
@@ -187,23 +189,34 @@ fn incomplete(why: String) -> String {
     format!("{why}; run the command again to make the remaining changes")
 }
 
-/// Connects to the brokers only if there are topics.
+fn require_consent(args: &ApplyArgs, losses: &[Loss]) -> Result<(), CommandError> {
+    if !args.dry_run {
+        return args.consent.require("apply the files", losses);
+    }
+    losses.iter().for_each(|loss| warn!("this needs --accept-data-loss: {loss}"));
+    Ok(())
+}
+
+/// Returns the plans, and the losses that need consent. Connects to the brokers only if there are topics.
 fn plan_topics(
-    ApplyArgs { client, force, .. }: &ApplyArgs,
+    ApplyArgs { client, consent, .. }: &ApplyArgs,
     topics: Vec<DeclaredTopic>,
     errors: &mut Vec<String>,
-) -> Result<Vec<TopicPlan>, CommandError> {
+) -> Result<(Vec<TopicPlan>, Vec<Loss>), CommandError> {
     let mut plans = Vec::new();
+    let mut losses = Vec::new();
     if !topics.is_empty() {
         client.run(client.config(), async |mut driver| {
             plans = topic_plan::plan_all(&mut driver, topics, errors).await?;
-            for plan in &plans {
-                force.check_operations(&mut driver, &plan.operations).await?;
+            if !consent.is_given() {
+                for plan in &plans {
+                    losses.extend(plan.losses(&mut driver).await);
+                }
             }
             Ok(())
         })?;
     }
-    Ok(plans)
+    Ok((plans, losses))
 }
 
 /// Connects to the worker only if there are connectors.

@@ -14,6 +14,7 @@ use crate::client::{failure_message, request};
 use crate::error::CommandError;
 use crate::partition::first_failure;
 use tidelog_service::client::Driver;
+use tidelog_service::losses::{self, Loss, TopicChange};
 
 /// The changes that make a topic match its file. The controller has validated them.
 pub(super) struct TopicPlan {
@@ -21,7 +22,7 @@ pub(super) struct TopicPlan {
     pub(super) name: String,
     pub(super) effect: Effect,
     pub(super) changes: Vec<Change>,
-    pub(super) operations: Vec<Operation>,
+    operations: Vec<Operation>,
     /// The changes of the replication factor, which follow the operations.
     reassignments: Vec<(String, i32, Reassignment)>,
 }
@@ -133,6 +134,20 @@ impl TopicPlan {
             operations,
             reassignments: Vec::new(),
         }
+    }
+
+    pub(super) async fn losses(&self, driver: &mut Driver) -> Vec<Loss> {
+        let mut all = Vec::new();
+        for operation in &self.operations {
+            let change = match operation {
+                Operation::CreatePartitions { .. } => TopicChange::AddPartitions,
+                Operation::AlterTopic { configs, .. } => TopicChange::Configs(configs),
+                _ => continue,
+            };
+            all.extend(losses::of_topic(driver, &self.name, change).await);
+        }
+        all.dedup();
+        all
     }
 
     fn change_factor(&mut self, before: usize, factor: i16, partitions: i32) {

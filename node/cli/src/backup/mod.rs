@@ -91,8 +91,8 @@ struct PruneArgs {
     #[command(flatten)]
     store: StoreArgs,
     /// Delete the backups that are older than this, as in 30d, except for the latest of each cluster
-    #[arg(long, value_name = "DURATION", required_unless_present = "delete", value_parser = parse_keep)]
-    keep: Option<u32>,
+    #[arg(long, value_name = "DURATION", required_unless_present = "delete", value_parser = values::duration)]
+    keep: Option<u64>,
     /// Delete this backup, or this unfinished one if it is no longer running; can be repeated
     #[arg(long, value_name = "BACKUP", value_parser = parse_id)]
     delete: Vec<BackupId>,
@@ -108,12 +108,6 @@ fn parse_id(text: &str) -> Result<BackupId, &'static str> {
 
 pub(crate) fn parse_choice(text: &str) -> Result<Choice, &'static str> {
     if text == "latest" { Ok(Choice(None)) } else { parse_id(text).map(|id| Choice(Some(id))) }
-}
-
-/// A number without a unit could be meant as a count of backups.
-fn parse_keep(text: &str) -> Result<u32, &'static str> {
-    let seconds = values::seconds(0..=u32::MAX)(text).ok().filter(|_| text.trim().parse::<u64>().is_err());
-    seconds.ok_or("expected a duration with a unit, as in 12h or 30d")
 }
 
 pub(crate) fn run(args: &BackupArgs) -> Result<(), CommandError> {
@@ -242,7 +236,7 @@ fn resume(client: &ClientArgs) -> Result<(), CommandError> {
 
 fn prune(args: &PruneArgs) -> Result<(), CommandError> {
     let host = &mut CommandHost::new(Stores::open(&args.store.store, false)?);
-    let keep = args.keep.map(|seconds| Duration::from_secs(seconds.into()));
+    let keep = args.keep.map(Duration::from_millis);
     let pruned = block_on(backup::prune(host, keep, &args.delete))?;
     pruned.unfinished.iter().for_each(|id| warn_of_unfinished(*id));
     let names = |ids: &[BackupId]| ids.iter().map(BackupId::to_string).collect::<Vec<_>>();

@@ -6,14 +6,15 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tidelog_client::{BrokerConfig, ConfigSource, Operation, PartitionOperation, call};
-use tidelog_config::ConfigErrors;
 
 use crate::client::{ClientArgs, print_json, print_result, reach, request};
 use crate::error::CommandError;
 use crate::output::{self, Rows};
+use crate::risks::Consent;
 use crate::values;
 use tidelog_server::kafka_settings;
 use tidelog_service::client::Driver;
+use tidelog_service::losses;
 
 /// Arguments of `tidelog cluster config`.
 #[derive(Clone, Debug, Args)]
@@ -42,6 +43,8 @@ enum ConfigCommand {
         #[arg(value_name = "KEY=VALUE", required = true, allow_negative_numbers = true)]
         configs: Vec<String>,
         #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
         scope: Scope,
     },
     /// Remove configs, so that the cluster's value or the startup setting applies again
@@ -49,6 +52,8 @@ enum ConfigCommand {
         /// Remove this config
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         scope: Scope,
     },
@@ -68,11 +73,13 @@ pub(super) fn run(args: ConfigArgs) -> Result<(), CommandError> {
         ConfigCommand::Get { keys, all, scope } => {
             scope.client.run(scope.client.config(), async |mut driver| show(&mut driver, &scope, &keys, all).await)
         }
-        ConfigCommand::Set { configs, scope } => {
+        ConfigCommand::Set { configs, consent, scope } => {
             let configs = values::assignments(&configs, values::config)?;
-            alter(&scope, configs.into_iter().map(|(key, value)| (key, Some(value))).collect())
+            alter(&scope, consent, configs.into_iter().map(|(key, value)| (key, Some(value))).collect())
         }
-        ConfigCommand::Unset { keys, scope } => alter(&scope, keys.into_iter().map(|key| (key, None)).collect()),
+        ConfigCommand::Unset { keys, consent, scope } => {
+            alter(&scope, consent, keys.into_iter().map(|key| (key, None)).collect())
+        }
     }
 }
 
@@ -94,15 +101,21 @@ async fn find_broker(driver: &mut Driver, wanted: Option<i32>) -> Result<i32, Co
     Err(CommandError::Failed(format!("{why}{addresses}: `tidelog cluster status` shows the brokers")))
 }
 
-fn alter(scope: &Scope, changes: Vec<(String, Option<String>)>) -> Result<(), CommandError> {
+fn alter(scope: &Scope, consent: Consent, changes: Vec<(String, Option<String>)>) -> Result<(), CommandError> {
     let subject = scope.broker.map_or_else(|| "the cluster".to_owned(), |id| format!("broker {id}"));
     let configs: BTreeMap<_, _> = changes.iter().cloned().collect();
     scope.client.run(scope.client.config(), async |mut driver| {
+        if scope.broker.is_some() {
+            find_broker(&mut driver, scope.broker).await?;
+        }
+        let action = format!("change the configs of {subject}");
+        if !consent.is_given() {
+            consent.require(&action, &losses::of_defaults(&mut driver, scope.broker, &changes).await)?;
+        }
         let operation = match scope.broker {
-            Some(id) => PartitionOperation::AlterBrokerConfigs(find_broker(&mut driver, Some(id)).await?, changes),
+            Some(id) => PartitionOperation::AlterBrokerConfigs(id, changes),
             None => PartitionOperation::AlterClusterConfigs(changes),
         };
-        let action = format!("change the configs of {subject}");
         let removed: Vec<&String> = configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key).collect();
         let unknown = unlisted_keys(&mut driver, scope.broker, removed).await;
         let result = request(&mut driver, &action, Operation::Partitions(Box::new(operation)).into()).await;
@@ -141,9 +154,7 @@ async fn unlisted_keys<'a>(driver: &mut Driver, broker: Option<i32>, mut keys: V
 
 /// Returns a message with the intended name, if `key` is close to the name of a broker setting.
 fn misspelling(key: &str) -> Option<String> {
-    let mut errors = ConfigErrors::default();
-    kafka_settings::add_misspelled(&[key.to_owned()], &mut errors);
-    if errors.is_empty() { None } else { Some(errors.into()) }
+    kafka_settings::intended_setting(key).map(|intended| format!("{key} is unknown: did you mean {intended}?"))
 }
 
 fn unknown_or_unset(key: &str) -> String {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::client::{print_result, request};
 use crate::error::CommandError;
-use crate::risks::confirm;
+use crate::risks::{confirm, require_yes};
 
 const ACTION: &str = "take over the object store";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -24,13 +24,19 @@ async fn diverged_stores(driver: &mut Driver) -> Result<Vec<String>, CommandErro
     Ok(nodes.iter().filter(|node| has_diverged_store(node)).filter_map(store_state).collect())
 }
 
-pub(super) async fn run(driver: &mut Driver, accepts_loss: bool, json: bool) -> Result<(), CommandError> {
+pub(super) async fn run(
+    driver: &mut Driver,
+    accepts_loss: bool,
+    abandons_copies: bool,
+    json: bool,
+) -> Result<(), CommandError> {
     let diverged = diverged_stores(driver).await?;
     if accepts_loss {
         let risk = "the records that the store lacks are given up for good, and the leaders' logs name them";
         confirm(&diverged.iter().fold(risk.to_owned(), |text, state| format!("{text}; {state}")), json)?;
-    } else if !diverged.is_empty() {
-        confirm("any other copy of this cluster must have stopped, because this one will delete its objects", json)?;
+    } else if !diverged.is_empty() && !abandons_copies {
+        let loss = "any other copy of this cluster must have stopped, because this one will delete its objects";
+        require_yes(ACTION, loss, "--abandon-other-copies")?;
     }
     request(driver, ACTION, Operation::Nodes(NodeOperation::TakeOverStore { accepts_loss }).into()).await?;
     // The other brokers check their store again once they have learned of the takeover.

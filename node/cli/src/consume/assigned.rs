@@ -39,6 +39,7 @@ pub(super) async fn consume(
         if let Some(stop) = args.bounds.stop {
             ends.stop_at(driver, stop).await?;
         }
+        ends.report_open_transactions(args, driver).await;
         let partitions = ends.unreached.keys().map(assign).collect();
         let progress = driver.request(call::assign(partitions)).await.map_err(failed)?;
         ends.advance(driver, &progress).await?;

@@ -59,8 +59,6 @@ impl Bounds {
 fn parse_start(text: &str) -> Result<Start, String> {
     let at_time = |time: &str| values::time(time).map(|at| Start::At(OffsetSpec::Timestamp(Timestamp(at))));
     match text.split_once('@') {
-        // rpk reads ten digits as seconds.
-        Some(("", time)) if time.len() == 10 && time.parse::<u64>().is_ok() => at_time(&format!("{time}000")),
         Some(("" | "s", time)) => at_time(time),
         _ => match (text, text.parse::<i64>()) {
             ("beginning" | "start" | "earliest" | "oldest", _) => Ok(Start::At(OffsetSpec::Earliest)),
@@ -88,15 +86,15 @@ mod tests {
             ("end", Some(Start::At(OffsetSpec::Latest)), None),
             (":end", earliest, Some(Stop::End)),
             ("2:5", offset(2), Some(Stop::Offset(5))),
-            ("s@1000", time(1_000), None),
-            ("e@2000", None, Some(Stop::Time(2_000))),
+            ("s@1644825600", time(1_644_825_600_000), None),
+            ("e@1644825600001", None, Some(Stop::Time(1_644_825_600_001))),
             ("@1644825600", time(1_644_825_600_000), None),
             ("@1970-01-01T00:00:01", time(1_000), None),
             ("@1970-01-01T00:00:01:end", time(1_000), Some(Stop::End)),
         ] {
             assert_eq!(Bounds::parse(text), Ok(Bounds { start, stop }), "{text}");
         }
-        for invalid in ["", "stored", "2:", "2:-1", "x@1", "s@", "@1h:2h"] {
+        for invalid in ["", "stored", "2:", "2:-1", "x@1", "s@", "s@1000", "@1h:2h"] {
             assert!(Bounds::parse(invalid).is_err(), "{invalid}");
         }
     }

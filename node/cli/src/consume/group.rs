@@ -1,15 +1,14 @@
 //! `tidelog consume --group`: reads as a member of a consumer group, and commits the records that it has printed.
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use tidelog_client::call::{self, Polled};
+use tidelog_client::call::Polled;
 use tidelog_client::{Failure, GroupConfig, GroupProtocol, OffsetSpec, Operation};
 use tokio::time::Instant;
 
 use super::bounds::Start;
 use super::follow::{NEW_PARTITIONS_INTERVAL, StallWatch, warn_of_resets, warn_of_truncations, with_matches};
-use super::source::{Ends, Source, offsets, partition_of};
+use super::source::{Ends, Source, partition_of};
 use super::{ConsumeArgs, Destination, poll, warn_of_leaderless};
 use crate::client::operation_error;
 use crate::error::CommandError;
@@ -31,9 +30,6 @@ pub(super) async fn consume(
     let subscribe = subscription(args, group, args.topics(), reset);
     // The records that retention has left are still unread.
     driver.client().set_out_of_range_reset(OffsetSpec::Earliest);
-    if args.exit_at_end && args.skips_by_default() {
-        warn_of_skipped(driver, &source, group).await;
-    }
     let mut signals = Signals::new()?;
     let joined = tokio::select! {
         joined = driver.run(subscribe) => Some(joined),
@@ -73,27 +69,6 @@ async fn add_matches(
     Ok(())
 }
 
-/// Warns if the group starts after the records of a partition, which would then look empty.
-async fn warn_of_skipped(driver: &mut Driver, source: &Source, group: &str) {
-    // The read itself reports any failure of these requests.
-    let Some(Some(Ok(committed))) =
-        driver.request_all([call::group_positions(group)], limits::CLIENT_TOPIC_MAX).await.pop()
-    else {
-        return;
-    };
-    let committed: BTreeSet<_> = committed.into_iter().map(|(topic, partition, _)| (topic, partition)).collect();
-    let new: Vec<_> = source.partitions.iter().filter(|it| !committed.contains(*it)).cloned().collect();
-    if !new.is_empty()
-        && let Ok(ends) = offsets(driver, &new, OffsetSpec::Latest).await
-        && let Some(((topic, partition), _)) = ends.iter().find(|(_, end)| **end > 0)
-    {
-        tidelog_service::warn!(
-            "group {group} has no committed offset in {topic}-{partition}, so it starts after the existing records: a \
-             new group reads them with --from-beginning"
-        );
-    }
-}
-
 async fn poll_group(
     args: &ConsumeArgs,
     group: &str,
@@ -106,6 +81,7 @@ async fn poll_group(
     let mut ends = Ends::default();
     if args.exit_at_end {
         ends = signals.run_to_completion(Ends::look_up(driver, source)).await?;
+        signals.run_to_completion(ends.report_open_transactions(args, driver)).await;
     } else {
         warn_of_leaderless(source);
     }

@@ -24,7 +24,7 @@ type Tails = BTreeMap<TopicPartition, VecDeque<Consumed>>;
 pub(super) async fn consume(args: &ConsumeArgs, count: u32, driver: &mut Driver) -> Result<(), CommandError> {
     let mut printer = printer(args)?;
     let source = Source::open(args, &args.topics(), driver).await?;
-    let tails = read_tails(driver, &source, count).await?;
+    let tails = read_tails(args, driver, &source, count).await?;
     let mut out = io::BufWriter::new(io::stdout().lock());
     for record in newest(tails.into_values().collect(), count as usize).iter().rev() {
         printer.print(&mut out, record)?;
@@ -32,10 +32,16 @@ pub(super) async fn consume(args: &ConsumeArgs, count: u32, driver: &mut Driver)
     Ok(out.flush()?)
 }
 
-async fn read_tails(driver: &mut Driver, source: &Source, count: u32) -> Result<Tails, CommandError> {
+async fn read_tails(
+    args: &ConsumeArgs,
+    driver: &mut Driver,
+    source: &Source,
+    count: u32,
+) -> Result<Tails, CommandError> {
     let ends = Ends::look_up(driver, source).await?;
     // The newest record may be in any partition.
     ends.require_all(driver).await?;
+    ends.report_open_transactions(args, driver).await;
     let log_starts = offsets(driver, &source.partitions, OffsetSpec::Earliest).await?;
     let mut window = i64::from(count);
     let count = count as usize;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{Assignment, Consumed, Failure, OffsetSpec, Operation, Progress, Topic};
+use tidelog_client::{Assignment, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Progress, Topic, call};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::time::Timestamp;
 use tokio::time::Instant;
 
 use super::ConsumeArgs;
 use super::bounds::Stop;
-use crate::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};
+use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, find_topic, list_offsets, require_available};
 use crate::client::operation_error;
 use crate::error::CommandError;
 use tidelog_service::client::Driver;
@@ -97,6 +97,31 @@ impl Ends {
         let mut ends = Self::new(source, offsets(driver, &source.partitions, OffsetSpec::Latest).await?);
         ends.unavailable = source.partitions.iter().filter(|it| !ends.unreached.contains_key(*it)).cloned().collect();
         Ok(ends)
+    }
+
+    /// Says where the read ends before an open transaction, because committed records may follow that.
+    pub(super) async fn report_open_transactions(&self, args: &ConsumeArgs, driver: &mut Driver) {
+        if args.isolation_level != IsolationLevel::ReadCommitted {
+            return;
+        }
+        let mut held: Vec<_> = self.unreached.iter().collect();
+        // New records alone would also move the last stable offset, so that is looked up after the high watermark.
+        for (level, is_later) in [(IsolationLevel::ReadUncommitted, true), (IsolationLevel::ReadCommitted, false)] {
+            let calls = held.iter().map(|((topic, partition), _)| {
+                call::list_offsets_with_isolation(topic, *partition, OffsetSpec::Latest, level)
+            });
+            let mut results = driver.request_all(calls, UNREACHABLE_MAX).await.into_iter();
+            held.retain(|(_, end)| match results.next().flatten() {
+                Some(Ok(found)) => found.offset.is_some_and(|offset| (offset.0 > **end) == is_later),
+                _ => false,
+            });
+        }
+        for ((topic, partition), end) in held {
+            tidelog_service::warn!(
+                "{topic}-{partition} is read up to offset {end}, where an open transaction begins: see \
+                 `tidelog txn list`"
+            );
+        }
     }
 
     /// Moves each end back to `stop`, if that is earlier.

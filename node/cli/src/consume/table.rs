@@ -1,6 +1,7 @@
 //! `tidelog consume --table`: prints the latest value of each key in a topic.
 //!
 //! Reads the whole topic and keeps one record per key in memory. Keys whose latest record is a tombstone are omitted.
+//! Offsets decide which record is the latest within a partition, and timestamps between partitions.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -22,8 +23,8 @@ struct Table {
     rows: BTreeMap<Bytes, Consumed>,
     bytes: u64,
     without_key: u64,
-    /// Whether a key occurs in several partitions, between which there is no order.
-    has_spread_key: bool,
+    /// With several partitions, a tombstone must also hide an older value that is read after it.
+    keeps_tombstones: bool,
 }
 
 fn bytes_of(record: &Consumed) -> u64 {
@@ -45,11 +46,13 @@ impl Table {
             self.without_key += 1;
             return;
         };
+        if self.rows.get(key).is_some_and(|row| row.partition != record.partition && row.timestamp > record.timestamp) {
+            return;
+        }
         if let Some(before) = self.rows.remove(key) {
             self.bytes -= bytes_of(&before);
-            self.has_spread_key |= before.partition != record.partition;
         }
-        if record.value.is_some() {
+        if record.value.is_some() || self.keeps_tombstones {
             let record = detach(record);
             self.bytes += bytes_of(&record);
             let key = record.key.clone().expect("records without a key were skipped above");
@@ -71,10 +74,12 @@ async fn read(args: &ConsumeArgs, topic: &str, driver: &mut Driver) -> Result<()
     let source = Source::open(args, &[topic.to_owned()], driver).await?;
     let failed = |failure| source.read_error(&failure);
     // A table that lacks a partition would show its keys as deleted, so every partition needs a leader.
-    Ends::look_up(driver, &source).await?.require_all(driver).await?;
+    let ends = Ends::look_up(driver, &source).await?;
+    ends.require_all(driver).await?;
+    ends.report_open_transactions(args, driver).await;
     let assignments = source.partitions.iter().map(|partition| assignment(partition, OffsetSpec::Earliest));
     let mut progress = driver.request(call::assign(assignments.collect())).await.map_err(failed)?;
-    let mut table = Table::default();
+    let mut table = Table { keeps_tombstones: source.partitions.len() > 1, ..Table::default() };
     // Compaction may remove a record during the read, and the record that replaced it may be past the end offset seen
     // earlier. So fetch the end offsets again until the consumer has caught up.
     loop {
@@ -101,13 +106,8 @@ async fn read(args: &ConsumeArgs, topic: &str, driver: &mut Driver) -> Result<()
     if table.without_key > 0 {
         tidelog_service::warn!("--table skips records without a key, of which topic {topic} has {}", table.without_key);
     }
-    if table.has_spread_key {
-        tidelog_service::warn!(
-            "some keys occur in several partitions, so their values may not be the latest: use --partition"
-        );
-    }
     let mut out = io::BufWriter::new(io::stdout().lock());
-    for record in table.rows.values() {
+    for record in table.rows.values().filter(|record| record.value.is_some()) {
         printer.print(&mut out, record)?;
     }
     Ok(out.flush()?)

@@ -4,7 +4,8 @@ use clap::error::{ContextKind, ContextValue};
 use tidelog_spi::definition::nearest;
 
 /// The starts of the names that destroy something, or that turn off a check.
-const DESTRUCTIVE: [&str; 12] = [
+const DESTRUCTIVE: [&str; 13] = [
+    "--accept-data-loss",
     "--execute",
     "--force",
     "--permanent",

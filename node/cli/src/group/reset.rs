@@ -47,7 +47,7 @@ pub(crate) struct ResetArgs {
     #[arg(long, group = "to", value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     pub(crate) to_offset: Option<i64>,
     /// Reset to the first record at or after this time: 2026-03-01T12:00:00.000 (UTC unless an offset such as +01:00
-    /// follows), a duration before now such as 2h, or milliseconds since the Unix epoch
+    /// follows), a duration before now such as 2h, or a Unix time
     #[arg(long, group = "to", value_name = "TIME", value_parser = values::time)]
     pub(crate) to_datetime: Option<i64>,
     /// Move the committed offsets forward by N, or back if N is negative

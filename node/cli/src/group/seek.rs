@@ -22,7 +22,7 @@ pub(crate) struct SeekArgs {
     /// Name of the group
     #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// Seek to `start`, `end`, a date, a duration before now such as 2h, or a Unix time of 10, 13 or 19 digits
+    /// Seek to `start`, `end`, a date, a duration before now such as 2h, or a Unix time
     #[arg(long, group = "target", value_name = "POSITION", value_parser = position)]
     to: Option<Position>,
     /// Copy the committed offsets of this group
@@ -52,9 +52,9 @@ fn position(text: &str) -> Result<Position, &'static str> {
     match text {
         "start" | "beginning" | "earliest" => Ok(Position::Start),
         "end" | "latest" => Ok(Position::End),
-        _ => values::rpk_time(text).map(Position::Time).ok_or(
-            "expected start, end, a date, a duration such as 2h, or a Unix time of 10, 13 or 19 digits; for an offset, \
-             run `tidelog group reset-offsets --to-offset N`",
+        _ => values::time(text).ok().map(Position::Time).ok_or(
+            "expected start, end, a date, a duration such as 2h, or a Unix time of 10, 13, 16 or 19 digits; for an \
+             offset, run `tidelog group reset-offsets --to-offset N`",
         ),
     }
 }

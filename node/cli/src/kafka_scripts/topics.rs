@@ -14,10 +14,11 @@ use super::script::Script;
 use crate::client::lookup::select_topics;
 use crate::client::{find_topic, operation_error, request};
 use crate::error::CommandError;
-use crate::topic::{Force, TopicFilters};
+use crate::topic::TopicFilters;
 use crate::topic_pattern;
 use crate::values::key_value;
 use tidelog_service::client::Driver;
+use tidelog_service::state_topics::running_owner;
 
 const REFUSED: [(&str, &str); 3] = [
     ("--delete-config", "use `tidelog topic alter TOPIC --delete-config KEY`"),
@@ -76,8 +77,9 @@ struct Flags {
     exclude_internal: bool,
     #[command(flatten)]
     filters: TopicFilters,
-    #[command(flatten)]
-    force: Force,
+    /// Proceed even if a running schema registry, Connect worker or SQL server keeps its state in the topic
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     connection: ConnectionFlags,
 }
@@ -127,9 +129,15 @@ async fn act(driver: &mut Driver, flags: &Flags) -> Result<(), CommandError> {
             print::line(&name)?;
             continue;
         }
-        if flags.topic.as_ref() == Some(&name) {
-            flags.force.check(driver, if flags.delete { "delete" } else { "add partitions to" }, &name).await?;
-        } else if !flags.force.allows_match(driver, &name).await {
+        if !flags.force
+            && let Some(owner) = running_owner(driver, &name).await
+        {
+            let topic = format!("topic {name}, which holds the state of {owner}");
+            if flags.topic.as_ref() == Some(&name) {
+                let verb = if flags.delete { "delete" } else { "add partitions to" };
+                return Err(format!("cannot {verb} {topic}: {}. To do it anyway, pass --force", owner.loss()).into());
+            }
+            tidelog_service::warn!("skipping {topic}: to include it, pass --force");
             continue;
         }
         if let Some(partitions) = flags.partitions {

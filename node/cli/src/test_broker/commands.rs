@@ -87,9 +87,9 @@ pub(super) struct Fault {
     /// Respond with this error, by name or number, without handling the request
     #[arg(long, value_name = "ERROR", group = "kind", allow_negative_numbers = true)]
     error: Option<String>,
-    /// Handle the request, and delay its response by these milliseconds, or by a duration such as 2s
-    #[arg(long, value_name = "DURATION", group = "kind")]
-    delay: Option<String>,
+    /// Handle the request, and delay its response by this duration, such as 500ms or 2s
+    #[arg(long, value_name = "DURATION", group = "kind", value_parser = values::duration)]
+    delay: Option<u64>,
     /// Handle the request, and close the connection instead of responding
     #[arg(long, group = "kind")]
     lose_response: bool,
@@ -113,8 +113,6 @@ impl Fault {
     fn json(&self) -> Json {
         let Self { request, error, delay, count, client, broker, topic, .. } = self;
         let kind = if error.is_some() { "error" } else { delay.as_ref().map_or("lose_response", |_| "delay") };
-        let delay = delay.as_ref().map(|delay| values::config_value("delay.ms", delay));
-        let delay = delay.map(|delay| delay.parse::<u64>().map_or(json!(delay), Json::from));
         let mut fault = json!({
             "kind": kind, "request": request, "error": error, "delay_ms": delay, "count": count, "client": client,
             "broker": broker, "topic": topic,

@@ -4,15 +4,16 @@ use clap::Args;
 use serde_json::json;
 use tidelog_client::Operation;
 use tidelog_service::client::Driver;
+use tidelog_service::losses::TopicChange;
 
-use super::Force;
 use crate::client::{ClientArgs, find_topic, print_result, request};
 use crate::error::{CommandError, Failures};
 use crate::names::MoreTopics;
+use crate::risks::Consent;
 
 /// Add partitions to topics
 #[derive(Clone, Debug, Args)]
-#[command(mut_arg("force", |arg| arg.short('f')))]
+#[command(mut_arg("accept_data_loss", |arg| arg.short('f')))]
 pub(crate) struct AddPartitionsArgs {
     /// Name of the topic [default: those of --topic]
     #[arg(value_name = "TOPIC", default_value = "", hide_default_value = true)]
@@ -25,7 +26,7 @@ pub(crate) struct AddPartitionsArgs {
     #[arg(allow_negative_numbers = true)]
     num: i32,
     #[command(flatten)]
-    force: Force,
+    consent: Consent,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -42,7 +43,7 @@ pub(crate) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), CommandErro
 
 async fn add(driver: &mut Driver, name: &str, args: &AddPartitionsArgs) -> Result<(), CommandError> {
     let before = find_topic(driver, name).await?.partitions.len();
-    args.force.check(driver, "add partitions to", name).await?;
+    args.consent.check(driver, name, TopicChange::AddPartitions).await?;
     let partitions = i32::try_from(before).unwrap_or(i32::MAX).saturating_add(args.num);
     let operation = Operation::CreatePartitions { name: name.to_owned(), partitions };
     request(driver, &format!("add partitions to topic {name}"), operation.into()).await?;

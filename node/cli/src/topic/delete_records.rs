@@ -9,13 +9,14 @@ use tidelog_client::{OffsetSpec, call};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::time::Timestamp;
 
-use super::Force;
 use crate::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};
 use crate::client::{ClientArgs, print_result, request};
 use crate::error::CommandError;
-use crate::{group, risks, values};
+use crate::risks::{self, Consent};
+use crate::{group, values};
 use tidelog_service::client::Driver;
 use tidelog_service::limits;
+use tidelog_service::losses::TopicChange;
 
 /// The value of `--before`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,22 +59,21 @@ pub(crate) struct TrimArgs {
     #[arg(long)]
     no_confirm: bool,
     #[command(flatten)]
-    force: Force,
+    consent: Consent,
     #[command(flatten)]
     client: ClientArgs,
 }
 
 fn trim_offset(text: &str) -> Result<Before, &'static str> {
     let parsed = match text.strip_prefix('@') {
-        Some(time) => values::rpk_time(time).map(Before::Time),
+        Some(time) => values::time(time).ok().map(Before::Time),
         None => before(text).ok(),
     };
-    parsed
-        .ok_or("expected an offset of 0 or more, `end`, or @ and a date, an age or a Unix time of 10, 13 or 19 digits")
+    parsed.ok_or("expected an offset of 0 or more, `end`, or @ and a date, an age or a Unix time")
 }
 
 pub(crate) fn trim_prefix(args: &TrimArgs) -> Result<(), CommandError> {
-    let TrimArgs { name, offset, from_file, partitions, no_confirm, force, client } = args;
+    let TrimArgs { name, offset, from_file, partitions, no_confirm, consent, client } = args;
     let (Some(name), Some(offset)) = (name, offset) else {
         return trim_listed(from_file.as_deref().expect("the parser requires a file or both of these"), args);
     };
@@ -81,11 +81,11 @@ pub(crate) fn trim_prefix(args: &TrimArgs) -> Result<(), CommandError> {
         risks::confirm(&format!("the records of topic {name} before --offset will be deleted"), client.json)?;
     }
     client.run_on_brokers(client.config(), async |mut driver| {
-        run(&mut driver, name, (partitions, *offset), *force, client.json).await
+        run(&mut driver, name, (partitions, *offset), *consent, client.json).await
     })
 }
 
-fn trim_listed(file: &Path, TrimArgs { no_confirm, force, client, .. }: &TrimArgs) -> Result<(), CommandError> {
+fn trim_listed(file: &Path, TrimArgs { no_confirm, consent, client, .. }: &TrimArgs) -> Result<(), CommandError> {
     let starts = group::read_offsets(file)?;
     let file = file.display();
     if starts.is_empty() {
@@ -98,7 +98,7 @@ fn trim_listed(file: &Path, TrimArgs { no_confirm, force, client, .. }: &TrimArg
         // A mistake in one line must not leave the others applied.
         for name in starts.keys().map(|(name, _)| name).collect::<BTreeSet<_>>() {
             find_topic(&mut driver, name).await?;
-            force.check(&mut driver, "delete records from", name).await?;
+            consent.check(&mut driver, name, TopicChange::DeleteRecords).await?;
         }
         let partitions: Vec<TopicPartition> = starts.keys().cloned().collect();
         let ends = list_offsets(&mut driver, &partitions, OffsetSpec::Latest, limits::CLIENT_TOPIC_MAX).await?;
@@ -145,7 +145,7 @@ pub(super) async fn run(
     driver: &mut Driver,
     name: &str,
     (partitions, before): (&[i32], Before),
-    force: Force,
+    consent: Consent,
     json: bool,
 ) -> Result<(), CommandError> {
     let topic = find_topic(driver, name).await?;
@@ -155,7 +155,7 @@ pub(super) async fn run(
             "topic {name} has no such partition: --partition must be less than {count}"
         )));
     }
-    force.check(driver, "delete records from", name).await?;
+    consent.check(driver, name, TopicChange::DeleteRecords).await?;
     let all = topic.partitions.iter().map(|it| it.partition);
     let chosen = all.filter(|it| partitions.is_empty() || partitions.contains(it));
     let chosen: Vec<_> = chosen.map(|partition| (name.to_owned(), partition)).collect();

@@ -130,7 +130,7 @@ def test_recreated_topic_gets_new_objects_and_is_restored_after_the_old_one(lake
     lake.wait_for_offsets(10)
     if not is_running:
         worker.kill()
-    broker.cli("topic", "delete", "t")
+    broker.cli("topic", "delete", "t", "--accept-data-loss")
     broker.create_topic("t")
     lake.produce(range(10, 25))
     if not is_running:

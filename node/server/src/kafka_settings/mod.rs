@@ -32,7 +32,7 @@ use self::security_keys::{is_documented, is_security_key};
 pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
-pub use self::unused::{add_misspelled, refuse_near_misses};
+pub use self::unused::{add_misspelled, intended_setting, refuse_near_misses};
 pub use self::values::KafkaSettings;
 use self::values::integer;
 use crate::options::Options;

@@ -174,6 +174,15 @@ pub fn add_misspelled(unused: &[String], errors: &mut ConfigErrors) {
     }
 }
 
+/// Returns the setting that `key` probably stands for, unless it is one itself.
+pub fn intended_setting(key: &str) -> Option<String> {
+    let known = startup::kafka_names();
+    if known.contains(&key) {
+        return None;
+    }
+    intended_protection(key, &known).or_else(|| intended_key(key, &known)).map(str::to_owned)
+}
+
 fn intended_key<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     // A topic config has another name as a broker setting.
     let broker_name = configs::DEFINITIONS.iter().find(|config| config.name == key).and_then(|it| it.broker_name);

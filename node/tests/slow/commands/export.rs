@@ -46,6 +46,20 @@ fn export_is_restored_byte_for_byte() {
 }
 
 #[test]
+fn table_has_the_newest_value_of_a_key_in_several_partitions() {
+    let cluster = Cluster::start();
+    cluster.exits(0, "topic create t --partitions 2", "");
+    let records =
+        [("a", 0, 1, Some("old")), ("a", 1, 2, Some("new")), ("b", 0, 2, Some("new")), ("b", 1, 1, Some("old"))];
+    let deleted = [("c", 0, 2, None), ("c", 1, 1, Some("old")), ("d", 0, 1, Some("old")), ("d", 1, 2, None)];
+    let line = |(key, partition, timestamp, value): (&str, i32, i64, Option<&str>)| {
+        format!("{}\n", json!({"key": key, "partition": partition, "timestamp": timestamp, "value": value}))
+    };
+    cluster.exits(0, "produce t --from-json", &[records.map(line), deleted.map(line)].concat().concat());
+    assert_eq!(cluster.ok(&["consume", "t", "--table"], ""), "a\tnew\nb\tnew\n");
+}
+
+#[test]
 fn invalid_line_is_named_and_ends_the_input() {
     let cluster = Cluster::start();
     for line in [r#"{"key":"a"}"#, r#"{"value":1}"#, r#"{"value":{"hex":"f"}}"#, r#"{"Key":"a","value":""}"#, "[]", "{"]

@@ -73,7 +73,7 @@ fn commands_and_flags_of_rpk_and_kcat_work() {
     assert_eq!(cluster.prints("topic describe -r o.*"), cluster.prints("topic describe other"));
     assert!(cluster.exits(1, "topic delete tide.*", "").1.contains("pass --regex"));
     assert!(cluster.exits(0, "topic delete -r tide", "").1.contains("no topic matches"));
-    assert_eq!(cluster.prints("topic delete -r tide.* __.*"), "deleted topic tide-a\ndeleted topic tide-b\n");
+    assert_eq!(cluster.prints("topic delete -r tide.* __.* --force"), "deleted topic tide-a\ndeleted topic tide-b\n");
     let output = tidelog().args(["-b", &cluster.address, "topic", "--timeout=9", "list", "other"]).output();
     assert_eq!(output.stdout, b"other\n", "{output:?}");
     assert_eq!(tidelog().arg("version").output().stdout, tidelog().arg("--version").output().stdout);
@@ -102,7 +102,7 @@ fn check_reads(cluster: &Cluster) {
         assert_eq!(cluster.prints_sorted(&format!("consume {flags}")), expected, "{flags}");
     }
     assert!(cluster.exits(1, "consume -r tide -e", "").1.contains("no topic matches tide"));
-    assert!(cluster.exits(0, "consume tide-b -g new -e", "").1.contains("--from-beginning"));
+    assert_eq!(cluster.prints("consume tide-b -g new -e"), "4\n");
 }
 
 fn check_seek(cluster: &Cluster) {
@@ -144,7 +144,7 @@ fn check_mistakes(cluster: &Cluster) {
     for (status, line, expected) in [
         (0, "cluster config unset log.retention.m", "nothing was removed for log.retention.m"),
         (1, "cluster config set log.retention.m=1", "did you mean log.retention.ms?"),
-        (0, "consume b --since 2026 -e", "--since is in 1970"),
+        (2, "consume b --since 2026 -e", "a Unix time of 10, 13, 16 or 19 digits"),
         (1, "consume b --since=-1h --until=-2h", "--since is later than --until"),
         (1, "consume b,prices", "`tidelog consume b prices`"),
         (1, "topic create z -c retention.ms=7days", "units ms, s, m, min, h, d, w"),
@@ -168,9 +168,10 @@ fn check_ranges(cluster: &Cluster) {
         ("a -o -1 -e", "4 5"),
         ("a -o -100 -p 0 -c 2", "1 3"),
         ("a --offset 1:2", "3 4"),
-        ("a -o s@2000 -o e@5000", "2 3 4"),
+        ("a -o s@1970-01-01T00:00:02 -o e@1970-01-01T00:00:05", "2 3 4"),
         ("a --until 1970-01-01T00:00:03", "1 2"),
         ("a --since 1h -e", ""),
+        ("a --since 1700000000 -e", ""),
     ] {
         assert_eq!(cluster.prints_sorted(&format!("consume {flags}")), expected, "{flags}");
     }
@@ -191,7 +192,7 @@ fn check_ranges(cluster: &Cluster) {
 }
 
 fn check_groups(cluster: &Cluster) {
-    assert_eq!(cluster.prints_sorted("consume a b -g readers -o beginning -e"), "1 2 3 4 5 6");
+    assert_eq!(cluster.prints_sorted("consume a b -g readers -e"), "1 2 3 4 5 6");
     cluster.prints("group reset-offsets -g late -t a --to-earliest --execute");
     assert_eq!(cluster.prints_sorted("consume a -X group.id=late -X enable.auto.commit=false -e"), "1 2 3 4 5");
     assert_eq!(

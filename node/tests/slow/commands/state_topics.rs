@@ -1,4 +1,4 @@
-//! The topics of running services are protected, and a registry's compatibility levels can be set.
+//! The topics of services are protected, and a registry's compatibility levels can be set.
 
 use std::fs;
 
@@ -48,7 +48,7 @@ fn registry_keeps_its_topic_and_its_levels() {
     assert_eq!(ids["scope"]["clusters"]["kafka-cluster"], status["cluster"]);
 
     // The brokers refuse this change too, so it is safe while a slow registry still joins its group.
-    wait_until(|| run("topic alter _schemas -p 1").is_err_and(|stderr| stderr.contains("--force")));
+    wait_until(|| run("topic alter _schemas -p 1").is_err_and(|stderr| stderr.contains("--accept-data-loss")));
     for line in [
         "topic delete _schemas",
         "topic delete-records _schemas --before end",
@@ -60,12 +60,12 @@ fn registry_keeps_its_topic_and_its_levels() {
         "kafka-script -- kafka-topics.sh --delete --topic _schemas",
     ] {
         let stderr = run(line).expect_err(line);
-        assert!(stderr.contains("the schema registry") && stderr.contains("--force"), "{line}: {stderr}");
+        assert!(stderr.contains("the schema registry") && stderr.contains("do it anyway"), "{line}: {stderr}");
     }
     // Retention does not apply to a compacted topic.
     run("topic alter _schemas -c retention.ms=1d").expect("the change is harmless");
     assert_eq!(run("group list").as_deref(), Ok(""));
-    for line in ["topic delete -r .*", "kafka-script -- kafka-topics.sh --delete --topic .*"] {
+    for line in ["topic delete -r .* --accept-data-loss", "kafka-script -- kafka-topics.sh --delete --topic .*"] {
         run("topic create own").expect("the topic does not exist");
         run(line).expect(line);
         assert_eq!(run("topic list -r .*").as_deref(), Ok("_schemas\n"), "{line}");
@@ -74,7 +74,7 @@ fn registry_keeps_its_topic_and_its_levels() {
 }
 
 #[test]
-fn topic_of_a_registry_is_protected_only_while_it_runs() {
+fn topic_of_a_registry_stays_protected_after_it_has_stopped() {
     let cluster = Cluster::start();
     cluster.exits(0, "topic create _schemas -c cleanup.policy=compact", "");
     assert_eq!(cluster.ok(&["topic", "delete", "_schemas"], ""), "deleted topic _schemas\n");
@@ -94,9 +94,8 @@ fn topic_of_a_registry_is_protected_only_while_it_runs() {
     wait_until(|| tidelog().args(register).current_dir(scratch.path()).output().status.success());
 
     registry.stop();
-    let (stdout, stderr) = cluster.exits(0, "topic delete types", "");
-    assert_eq!(stdout, "deleted topic types\n");
-    assert!(stderr.contains("a schema registry that does not seem to run"), "{stderr}");
+    assert!(cluster.exits(1, "topic delete types", "").1.contains("holds the state of the schema registry"));
+    assert_eq!(cluster.ok(&["topic", "delete", "types", "--accept-data-loss"], ""), "deleted topic types\n");
 }
 
 #[test]
@@ -125,10 +124,13 @@ fn topics_of_connect_and_sql_are_protected() {
         ("_tidelog-sql-default_-configs", "SQL"),
     ] {
         // The brokers refuse this change too, so it is safe while the service still starts.
-        wait_until(|| run(&format!("topic alter {topic} -p 1")).1.contains("--force"));
+        wait_until(|| run(&format!("topic alter {topic} -p 1")).1.contains("--accept-data-loss"));
         let (is_deleted, stderr) = run(&format!("topic delete {topic}"));
         assert!(!is_deleted && stderr.contains(owner), "{topic}: {stderr}");
     }
+    let statuses = ["consume", "a-states", "-e", "-f", "%k", "-b", &node.broker.to_string()].map(str::to_owned);
+    wait_until(|| String::from_utf8_lossy(&tidelog().args(&statuses).output().stdout).contains("status-topic-t:"));
+    assert!(run("topic delete t").1.contains("connector s uses topic t"));
     for line in ["topic create connect-configs -c cleanup.policy=compact", "topic delete connect-configs"] {
         assert_eq!(run(line), (true, String::new()), "{line}");
     }

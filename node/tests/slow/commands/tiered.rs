@@ -300,7 +300,10 @@ fn restored_backups_diverge_only_if_their_records_do() {
         let node = store.node(name);
         wait_until(|| node.run("cluster status", "").contains(&format!("store of broker 1: {state}")));
         assert_eq!(node.run("cluster health", "").contains("take-over-store"), state == "ahead");
-        assert_eq!(objects(&node.run("cluster take-over-store --json", ""))[0]["taken_over"], state == "ahead");
+        assert_eq!(
+            objects(&node.run("cluster take-over-store --abandon-other-copies --json", ""))[0]["taken_over"],
+            state == "ahead"
+        );
         node.run("produce t", input);
         node.upload();
         node
@@ -336,7 +339,8 @@ fn abandoned_history_must_be_chosen_even_if_it_is_the_only_one() {
 
     let node = store.node("backup");
     wait_until(|| node.run("cluster status", "").contains("store of broker 1: ahead"));
-    node.run("cluster take-over-store", "");
+    fails(&mut node.command("cluster take-over-store"), "pass --abandon-other-copies");
+    node.run("cluster take-over-store --abandon-other-copies", "");
     let restore = |flags: &str| node.command(&store.restore(&format!("{} {flags}", store.from())));
     wait_until(|| exits(0, &mut restore("")).0.contains("takeovers 0  abandoned"));
     fails(&mut restore("copy"), "--history 0=1");

@@ -7,12 +7,13 @@ use serde_json::{Value, json};
 use tidelog::client::Driver;
 use tidelog_client::{Config, GroupMetadata, OffsetToCommit, Operation, TransactionConfig};
 use tidelog_protocol::id::{Offset, TopicId};
-use tidelog_testkit::{Process, Signal, wait_until};
+use tidelog_testkit::{Process, Signal, eventually, free_address, wait_until};
 
 use super::Cluster;
+use crate::common::broker_process::http;
 use crate::common::tidelog;
 
-const COMMITTED: [&str; 2] = ["--isolation-level", "read_committed"];
+const UNCOMMITTED: [&str; 2] = ["--isolation-level", "read_uncommitted"];
 
 impl Cluster {
     fn with_topic() -> Self {
@@ -71,25 +72,53 @@ fn failure_of(producer: Process) -> String {
 #[test]
 fn reads_end_after_a_marker_an_aborted_transaction_or_an_open_one() {
     let cluster = Cluster::with_topic();
-    let table = || cluster.ok(&[&["consume", "t", "--table"][..], &COMMITTED].concat(), "");
+    let reads = || {
+        let lines = ["consume t -e --isolation-level read_uncommitted", "consume t -e", "consume t --table"];
+        lines.map(|line| cluster.exits(0, line, "").0)
+    };
     cluster.ok(&["produce", "t", "--transactional-id", "a", "--key-separator", "="], "k=1\nk=2\n");
     cluster.await_markers("a");
-    assert_eq!([cluster.read_all(&[]), cluster.read_all(&COMMITTED), table()], ["1\n2\n", "1\n2\n", "k\t2\n"]);
+    assert_eq!(reads(), ["1\n2\n", "1\n2\n", "k\t2\n"]);
 
     let mut producer = cluster.open_transaction("a", "k=3");
-    assert_eq!([cluster.read_all(&[]), cluster.read_all(&COMMITTED), table()], ["1\n2\n3\n", "1\n2\n", "k\t2\n"]);
+    assert_eq!(reads(), ["1\n2\n3\n", "1\n2\n", "k\t2\n"]);
+    for flags in ["-e", "--table", "--last 1"] {
+        let (_, warning) = cluster.exits(0, &format!("consume t {flags}"), "");
+        assert!(warning.contains("t-0 is read up to offset 3, where an open transaction begins"), "{warning}");
+    }
 
     producer.signal(Signal::TERM);
     producer.wait();
     assert!(failure_of(producer).contains("stopped by a signal; the transaction was aborted"));
     cluster.await_markers("a");
-    assert_eq!([cluster.read_all(&[]), cluster.read_all(&COMMITTED), table()], ["1\n2\n3\n", "1\n2\n", "k\t2\n"]);
-    assert_eq!(cluster.ok(&[&["consume", "t", "--offset", "2", "--exit-at-end"][..], &COMMITTED].concat(), ""), "");
+    assert_eq!(reads(), ["1\n2\n3\n", "1\n2\n", "k\t2\n"]);
+    assert_eq!(cluster.ok(&["consume", "t", "--offset", "2", "--exit-at-end"], ""), "");
+    let script = "kafka-script -- kafka-console-consumer.sh --topic t --from-beginning --max-messages 3";
+    assert_eq!(cluster.exits(0, script, "").0, "1\n2\n3\n", "Kafka's script keeps Kafka's default");
 
-    assert_eq!(cluster.read_all(&[&["--group", "g"][..], &COMMITTED].concat()), "1\n2\n");
+    assert_eq!(cluster.read_all(&["--group", "g"]), "1\n2\n");
     assert!(cluster.ok(&["group", "describe", "g"], "").contains("committed 5  end 5  lag 0"));
     cluster.ok(&["group", "reset-offsets", "g", "--shift-by", "-3", "--execute"], "");
-    assert_eq!(cluster.read_all(&["--group", "g"]), "3\n", "the group resumes at a marker");
+    assert_eq!(
+        cluster.read_all(&[&["--group", "g"][..], &UNCOMMITTED].concat()),
+        "3\n",
+        "the group resumes at a marker"
+    );
+}
+
+#[test]
+fn rest_proxy_omits_aborted_records() {
+    let cluster = Cluster::with_topic();
+    let _producer = cluster.open_transaction("a", "1");
+    cluster.ok(&["txn", "abort", "a"], "");
+    cluster.ok(&["produce", "t"], "2\n");
+    let address = free_address();
+    let _proxy = cluster.command(&["rest-proxy", &format!("--listen={address}")]).spawn();
+    eventually(|| http(address, r#"POST /consumers/g 200 {"name":"i","auto.offset.reset":"earliest"}"#));
+    http(address, r#"POST /consumers/g/instances/i/subscription 204 {"topics":["t"]}"#).expect("the consumer exists");
+    let fetch = || http(address, "GET /consumers/g/instances/i/records 200");
+    let records = eventually(|| fetch().and_then(|body| if body == "[]" { Err(body) } else { Ok(body) }));
+    assert_eq!(serde_json::from_str::<Value>(&records).expect("JSON")[0]["value"], "Mg==", "{records}");
 }
 
 #[test]
@@ -117,7 +146,7 @@ fn open_transaction_is_listed_described_and_aborted() {
     let message = failure_of(producer);
     assert!(message.contains("PRODUCER_FENCED") && message.contains("no record was committed"), "{message}");
     cluster.ok(&["produce", "t"], "3\n");
-    assert_eq!(cluster.read_all(&COMMITTED), "1\n3\n");
+    assert_eq!(cluster.read_all(&[]), "1\n3\n");
 }
 
 #[test]
@@ -139,8 +168,8 @@ fn offset_past_the_last_stable_offset_is_valid() {
     let cluster = Cluster::with_topic();
     let producer = cluster.open_transaction("a", "open");
     cluster.ok(&["produce", "t"], "later\n");
-    let from = |offset, flag| [&["consume", "t", "--offset", offset, flag][..], &COMMITTED].concat();
-    assert_eq!(cluster.ok(&from("1", "--exit-at-end"), ""), "");
+    let from = |offset, flag| ["consume", "t", "--offset", offset, flag];
+    assert_eq!(cluster.exits(0, "consume t --offset 1 --exit-at-end", "").0, "");
     let message = cluster.refused(&from("3", "--exit-at-end"));
     assert!(message.contains("t-0 ends at offset 2, before the requested offset 3"), "{message}");
 
@@ -158,12 +187,12 @@ fn errors_of_a_group_with_pending_offsets_name_the_transaction() {
     assert!(message.contains("NON_EMPTY_GROUP") && message.contains("`tidelog txn list"), "{message}");
 
     // On a slow machine, an attempt can time out before it has joined the group.
-    let consume = [&["consume", "t", "--group", "g", "--timeout", "2"][..], &COMMITTED].concat();
+    let consume = ["consume", "t", "--group", "g", "--timeout", "2"];
     let message = (0..20).map(|_| cluster.refused(&consume)).find(|it| it.contains("UNSTABLE_OFFSET_COMMIT"));
     assert!(message.as_ref().is_some_and(|it| it.contains("an open transaction has offsets")), "{message:?}");
 
     cluster.ok(&["txn", "abort", "a"], "");
-    assert_eq!(cluster.read_all(&[&["--group", "g"][..], &COMMITTED].concat()), "1\n");
+    assert_eq!(cluster.read_all(&["--group", "g"]), "1\n");
 }
 
 #[test]
@@ -181,7 +210,7 @@ fn rejected_record_aborts_the_whole_input() {
     let message = failure_of(producer);
     assert!(message.contains("max.message.bytes; the transaction was aborted"), "{message}");
     cluster.await_markers("a");
-    assert_eq!([cluster.read_all(&[]), cluster.read_all(&COMMITTED)], ["small\n", ""]);
+    assert_eq!([cluster.read_all(&UNCOMMITTED), cluster.read_all(&[])], ["small\n", ""]);
 }
 
 #[test]

@@ -122,6 +122,7 @@ fn admission_over_a_sole_replica_needs_consent() {
     let [_second, mut third] = [2, 3].map(|id| nodes.join(id, 1, "")).map(|node| node.ready().unwrap());
     nodes.expect_status(1, "  voter", 3);
     nodes.run(1, "topic create sole --partitions 3 --replication-factor 1").unwrap();
+    nodes.run(1, "topic create pair --partitions 3 --replication-factor 2").unwrap();
 
     third.stop();
     let [client, peer, _] = nodes.addresses[3];
@@ -130,6 +131,9 @@ fn admission_over_a_sole_replica_needs_consent() {
     nodes.expect_status(1, "waiting for admission", 1);
     let refusal = nodes.run(1, "cluster admit 3").unwrap_err();
     assert!(refusal.contains("has the only replica of partitions of sole"), "{refusal}");
+    nodes.run(1, "topic delete sole").unwrap();
+    let refusal = nodes.run(1, "cluster admit 3").unwrap_err();
+    assert!(refusal.contains("lack a majority in sync on other brokers: pair"), "{refusal}");
     nodes.run(1, "cluster admit 3 --accept-data-loss").unwrap();
     empty.ready().unwrap();
 }

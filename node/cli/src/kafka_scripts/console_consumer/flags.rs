@@ -115,7 +115,8 @@ impl Flags {
         words.extend(self.partition.map(|partition| format!("--partition={partition}")));
         words.extend(self.max_messages.filter(|count| *count >= 0).map(|count| format!("--max-messages={count}")));
         properties.set_from_flag("isolation.level", self.isolation_level.as_ref());
-        words.extend(properties.take("isolation.level").map(|level| format!("--isolation-level={level}")));
+        let level = properties.take("isolation.level");
+        words.push(format!("--isolation-level={}", level.as_deref().unwrap_or("read_uncommitted")));
         Ok(words)
     }
 
