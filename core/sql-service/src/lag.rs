@@ -67,8 +67,8 @@ impl Measurement {
     pub(crate) fn apply(&self, query: &Query, status: &mut QueryStatus) {
         let Some(positions) = self.positions.get(&query.id).filter(|positions| !positions.is_empty()) else { return };
         let lag = |(topic, partition, offset): &(String, u32, i64)| {
-            let end = self.offsets.get(&(topic.clone(), *partition as i32))?.end;
-            Some(end.0.saturating_sub(*offset).max(0).unsigned_abs())
+            let log = self.offsets.get(&(topic.clone(), *partition as i32))?;
+            Some(log.end.0.saturating_sub(log.start.0.max(*offset)).max(0).unsigned_abs())
         };
         status.lag = positions.iter().map(lag).sum::<Option<u64>>().or(status.lag);
         status.positions.clone_from(positions);

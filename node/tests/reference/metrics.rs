@@ -107,7 +107,7 @@ fn limits(page: &mut Page) {
     page.block(
         "A coordinator without an in-sync replica of a partition learns its high watermark from the leader, about once \
          a second. That needs feature level 5. At lower levels, the lag covers only the partitions of which the \
-         coordinator has a replica.",
+         coordinator has a replica. From level 17 on, it also learns the log start offset.",
     );
     page.block(format!(
         "A scrape reads the broker's state in short slices between client requests, so its values are not from a \

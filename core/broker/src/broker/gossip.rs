@@ -57,7 +57,7 @@ impl Broker {
             self.replicas.remove_from_isr_if_lagging(node, out);
         }
         self.cluster.announce(None, &status, &self.replicas, &self.config);
-        self.cluster.report_high_watermarks(&self.replicas, &self.config);
+        self.cluster.report_watermarks(&self.replicas, &self.config);
         self.cluster.report_deletions(&self.replicas, &self.config);
         self.gossip_moves(status.disk_full, out);
         self.review_outdated(out);

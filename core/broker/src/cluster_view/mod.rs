@@ -35,7 +35,7 @@ use crate::level::FeatureLevel;
 use crate::limits::UNCONFIRMED_BROKERS_MAX;
 use crate::membership::Application;
 use crate::mutants::Mutant;
-use crate::peer_protocol::{BrokerStatus, Envelope, EnvelopeFormat};
+use crate::peer_protocol::{BrokerStatus, Envelope, EnvelopeFormat, Watermarks};
 use crate::replica::{Replica, Replicas};
 use crate::time::Instant;
 use commands::Commands;
@@ -340,7 +340,7 @@ impl Cluster {
     /// Returns an empty envelope with no cluster id.
     pub(crate) fn empty_envelope(&self, config: &Config, to: NodeId) -> Envelope {
         let format = self.envelope_format(config);
-        Envelope { from: config.node, to, format, newest: config.newest_level, ..Envelope::default() }
+        Envelope { from: config.node, to, format, newest: config.offered_level(), ..Envelope::default() }
     }
 
     fn envelope_format(&self, config: &Config) -> EnvelopeFormat {
@@ -371,8 +371,13 @@ impl Cluster {
         }
     }
 
-    /// Adds [`BrokerStatus::high_watermarks`] to the statuses of this gossip round, if the cluster has consumer groups.
-    pub(crate) fn report_high_watermarks(&mut self, replicas: &Replicas, config: &Config) {
+    /// Returns the latest watermarks of a partition that this broker knows, from its own replica or from a leader.
+    pub(crate) fn watermarks(&self, replicas: &Replicas, group: RaftGroupId) -> Option<Watermarks> {
+        replicas.get(group).map(watermarks_of).max(self.peers.watermarks(group))
+    }
+
+    /// Adds [`BrokerStatus::watermarks`] to the statuses of this gossip round, if the cluster has consumer groups.
+    pub(crate) fn report_watermarks(&mut self, replicas: &Replicas, config: &Config) {
         let offsets_topic = replicas.image().zip(coordinator::topic(TopicKind::Offsets));
         if offsets_topic.and_then(|(image, name)| image.topic_named(name)).is_none() {
             return;
@@ -383,16 +388,16 @@ impl Cluster {
             return;
         }
         for (group, replica) in replicas.iter().filter(|(_, replica)| replica.raft.serving()) {
-            let high_watermark = replica.machine.log.next_offset();
+            let watermarks = watermarks_of(replica).at(self.level());
             for (to, list) in &mut lists {
-                if high_watermark.0 > 0 && replica.raft.in_sync_followers().all(|(node, _)| node != *to) {
-                    list.push((group, high_watermark));
+                if watermarks.high.0 > 0 && replica.raft.in_sync_followers().all(|(node, _)| node != *to) {
+                    list.push((group, watermarks));
                 }
             }
         }
         for (to, list) in lists {
             if let Some(status) = &mut self.envelope(config, to).status {
-                status.high_watermarks = Some(list);
+                status.watermarks = Some(list);
             }
         }
     }
@@ -450,4 +455,8 @@ impl Cluster {
             }
         }
     }
+}
+
+fn watermarks_of(replica: &Replica) -> Watermarks {
+    Watermarks { high: replica.machine.log.next_offset(), low: replica.machine.log.log_start() }
 }

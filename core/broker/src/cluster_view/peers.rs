@@ -8,13 +8,13 @@ use std::cmp::Ordering;
 
 use crate::collections::VecMap;
 use crate::config::Config;
-use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::membership::PeerAddress;
 use crate::mutants::Mutant;
 use crate::object_store::StoreStatus;
-use crate::peer_protocol::BrokerStatus;
 use crate::peer_protocol::members::Sender;
 use crate::peer_protocol::reachability::{ReachabilityStatus, Relayed};
+use crate::peer_protocol::{BrokerStatus, Watermarks};
 use crate::replica::Replicas;
 use crate::time::{Duration, Instant, Now};
 
@@ -49,8 +49,8 @@ struct Peer {
     clock: Option<Now>,
     /// The boot counter of an incarnation that announced its shutdown.
     stopping: Option<u64>,
-    /// Its latest [`BrokerStatus::high_watermarks`].
-    high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
+    /// Its latest [`BrokerStatus::watermarks`].
+    watermarks: Option<Vec<(RaftGroupId, Watermarks)>>,
     /// Its latest [`BrokerStatus::controller_log_ends`].
     controller_log_ends: Vec<(ReplicaId, Index)>,
     /// Its latest report about itself, with the value of `Peers::listening` at that time.
@@ -87,8 +87,8 @@ impl Peers {
             peer.store = Some(status.store.clone());
             peer.clock = status.clock.map(|wall| Now { mono: now, wall }).or(peer.clock);
             peer.controller_log_ends.clone_from(&status.controller_log_ends);
-            if status.high_watermarks.is_some() {
-                peer.high_watermarks.clone_from(&status.high_watermarks);
+            if status.watermarks.is_some() {
+                peer.watermarks.clone_from(&status.watermarks);
             }
         }
     }
@@ -230,9 +230,9 @@ impl Peers {
         reports.flat_map(|(sender, report)| report.addresses.iter().map(move |address| (sender, address)))
     }
 
-    /// Returns the highest high watermark of a partition in the brokers' latest reports.
-    pub(crate) fn high_watermark(&self, group: RaftGroupId) -> Option<Offset> {
-        let lists = self.peers.values().filter_map(|peer| peer.high_watermarks.as_deref());
+    /// Returns the latest watermarks of a partition in the brokers' reports.
+    pub(crate) fn watermarks(&self, group: RaftGroupId) -> Option<Watermarks> {
+        let lists = self.peers.values().filter_map(|peer| peer.watermarks.as_deref());
         lists.filter_map(|list| Some(list[list.binary_search_by_key(&group, |(of, _)| *of).ok()?].1)).max()
     }
 
@@ -242,8 +242,8 @@ impl Peers {
         log_ends.iter().find(|(replica, _)| *replica == member).map(|(_, end)| *end)
     }
 
-    pub(crate) fn reports_high_watermarks(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.high_watermarks.is_some())
+    pub(crate) fn reports_watermarks(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.watermarks.is_some())
     }
 
     /// Returns the brokers that last reported a full disk.

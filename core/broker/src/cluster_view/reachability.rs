@@ -81,18 +81,16 @@ impl Cluster {
             if config.mutants.planted(Mutant::LeadersNotRelayed) {
                 relayed.iter_mut().for_each(|relayed| relayed.leading.clear());
             }
-            let high_watermarks = relayed.iter().flat_map(|it| &it.leading).filter_map(|&(group, _)| {
-                let local = replicas.get(group).map(|replica| replica.machine.log.next_offset());
-                Some((group, local.max(self.peers.high_watermark(group))?))
-            });
-            let high_watermarks: Vec<_> = high_watermarks.collect();
+            let groups = relayed.iter().flat_map(|it| &it.leading).map(|(group, _)| *group);
+            let watermarks: Vec<_> =
+                groups.filter_map(|group| Some((group, self.watermarks(replicas, group)?.at(self.level())))).collect();
             if let Some(status) = &mut self.envelope(config, to).status {
                 status.reachability = Some(ReachabilityStatus { silent: silent.clone(), relayed });
                 // The receiver's coordinators need them for consumer lag.
-                if let Some(list) = &mut status.high_watermarks
-                    && !high_watermarks.is_empty()
+                if let Some(list) = &mut status.watermarks
+                    && !watermarks.is_empty()
                 {
-                    *list = list.drain(..).chain(high_watermarks).collect_map().into_iter().collect();
+                    *list = list.drain(..).chain(watermarks).collect_map().into_iter().collect();
                 }
             }
         }

@@ -36,7 +36,7 @@ pub use format::EnvelopeFormat;
 pub use repair::RepairMessage;
 pub(crate) use share::{CallId, ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
 pub use snapshot::{Offer, SnapshotBody, SnapshotMessage};
-pub use status::BrokerStatus;
+pub use status::{BrokerStatus, Watermarks};
 
 /// A batch of messages from one broker to another.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -632,7 +632,10 @@ mod tests {
                 stopping: Some(3),
                 lists_all_leaders: true,
                 out_of_sync: vec![(RaftGroupId(4), NodeId(2)), (RaftGroupId(4), NodeId(3))],
-                high_watermarks: Some(vec![(RaftGroupId(4), Offset(17)), (RaftGroupId(6), Offset(1 << 40))]),
+                watermarks: Some(vec![
+                    (RaftGroupId(4), Watermarks { high: Offset(17), low: Offset(0) }),
+                    (RaftGroupId(6), Watermarks { high: Offset(1 << 40), low: Offset(5) }),
+                ]),
                 controller_log_ends: vec![(ReplicaId(1), Index(9)), (ReplicaId(4), Index(0))],
                 deleted_below: vec![(RaftGroupId(4), Offset(12))],
                 ..BrokerStatus::default()

@@ -7,8 +7,25 @@ use super::moves::{self, MovesStatus};
 use super::reachability::{self, ReachabilityStatus};
 use crate::collections::CollectTree;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
+use crate::level::FeatureLevel;
 use crate::object_store::{AuditState, StoreHealth, StoreStatus, Verdict};
 use crate::time::{Duration, Timestamp};
+
+/// The ends of a partition's log. Both only rise, so of two reports the greater is the later one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Watermarks {
+    /// The high watermark.
+    pub high: Offset,
+    /// The log start offset. It is reported as 0 below feature level 17.
+    pub low: Offset,
+}
+
+impl Watermarks {
+    /// Returns the part that a cluster at this level reports.
+    pub(crate) fn at(self, level: FeatureLevel) -> Self {
+        if level >= FeatureLevel::LAST_COPY { self } else { Self { low: Offset(0), ..self } }
+    }
+}
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -21,10 +38,10 @@ pub struct BrokerStatus {
     pub lists_all_leaders: bool,
     /// The replicas that are not in the ISR, for the Raft groups that the same envelope lists in `leading`.
     pub out_of_sync: Vec<(RaftGroupId, NodeId)>,
-    /// The high watermark of each nonempty partition that the sender leads and of which the receiver has no in-sync
+    /// The watermarks of each nonempty partition that the sender leads and of which the receiver has no in-sync
     /// replica, in ascending order of Raft group. Coordinators need them for consumer lag. From feature level 14 on,
     /// it also has those of the leaders that the sender relays. `None` leaves the previous list in effect.
-    pub high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
+    pub watermarks: Option<Vec<(RaftGroupId, Watermarks)>>,
     /// The log end of each controller replica in ascending order of id, if the sender is the controller leader. Any
     /// broker may have to respond to DescribeQuorum.
     pub controller_log_ends: Vec<(ReplicaId, Index)>,
@@ -51,7 +68,7 @@ pub(super) struct Wire {
     #[prost(bool, tag = "4")]
     lists_all_leaders: bool,
     #[prost(message, optional, tag = "5")]
-    high_watermarks: Option<WireOffsets>,
+    watermarks: Option<WireWatermarks>,
     #[prost(btree_map = "uint64, uint64", tag = "6")]
     controller_log_ends: BTreeMap<u64, u64>,
     #[prost(btree_map = "uint64, int64", tag = "7")]
@@ -126,13 +143,40 @@ impl WireStore {
     }
 }
 
-/// Two lists of equal length.
+/// Lists of equal length.
 #[derive(Clone, PartialEq, prost::Message)]
-struct WireOffsets {
+struct WireWatermarks {
     #[prost(uint64, repeated, tag = "1")]
     groups: Vec<u64>,
     #[prost(int64, repeated, tag = "2")]
-    offsets: Vec<i64>,
+    high: Vec<i64>,
+    /// Empty if all are 0. Since envelope version 19.
+    #[prost(int64, repeated, tag = "3")]
+    low: Vec<i64>,
+}
+
+impl WireWatermarks {
+    fn new(list: &[(RaftGroupId, Watermarks)]) -> Self {
+        let mut wire = Self::default();
+        for (group, Watermarks { high, low }) in list {
+            wire.groups.push(group.0);
+            wire.high.push(high.0);
+            wire.low.push(low.0);
+        }
+        if wire.low.iter().all(|low| *low == 0) {
+            wire.low.clear();
+        }
+        wire
+    }
+
+    fn parse(self) -> Vec<(RaftGroupId, Watermarks)> {
+        let mut list = Vec::new();
+        for (index, (group, high)) in self.groups.into_iter().zip(self.high).enumerate() {
+            let low = self.low.get(index).copied().unwrap_or(0);
+            list.push((RaftGroupId(group), Watermarks { high: Offset(high), low: Offset(low) }));
+        }
+        list
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -147,17 +191,13 @@ impl BrokerStatus {
     pub(super) fn to_wire(&self) -> Wire {
         let out_of_sync = self.out_of_sync.iter().map(|(group, node)| WireReplica { group: group.0, node: node.0 });
         let Self { disk_full, stopping, lists_all_leaders, .. } = *self;
-        let high_watermarks = self.high_watermarks.as_ref().map(|list| {
-            let (groups, offsets) = list.iter().map(|(group, offset)| (group.0, offset.0)).unzip();
-            WireOffsets { groups, offsets }
-        });
         let log_ends = self.controller_log_ends.iter().map(|(replica, end)| (replica.0, end.0));
         Wire {
             disk_full,
             stopping,
             lists_all_leaders,
             out_of_sync: out_of_sync.collect(),
-            high_watermarks,
+            watermarks: self.watermarks.as_deref().map(WireWatermarks::new),
             controller_log_ends: log_ends.collect_map(),
             deleted_below: self.deleted_below.iter().map(|(group, end)| (group.0, end.0)).collect_map(),
             members: self.members.to_wire(),
@@ -172,16 +212,13 @@ impl BrokerStatus {
         let deleted_below = wire.deleted_below.into_iter().map(|(group, end)| (RaftGroupId(group), Offset(end)));
         let out_of_sync = wire.out_of_sync.iter().map(|replica| (RaftGroupId(replica.group), NodeId(replica.node)));
         let Wire { disk_full, stopping, lists_all_leaders, .. } = wire;
-        let high_watermarks = wire.high_watermarks.map(|WireOffsets { groups, offsets }| {
-            groups.into_iter().map(RaftGroupId).zip(offsets.into_iter().map(Offset)).collect()
-        });
         let log_ends = wire.controller_log_ends.into_iter().map(|(replica, end)| (ReplicaId(replica), Index(end)));
         Self {
             disk_full,
             stopping,
             lists_all_leaders,
             out_of_sync: out_of_sync.collect(),
-            high_watermarks,
+            watermarks: wire.watermarks.map(WireWatermarks::parse),
             controller_log_ends: log_ends.collect(),
             deleted_below: deleted_below.collect(),
             clock: wire.clock.map(Timestamp),

@@ -8,7 +8,7 @@ use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::time::{Duration, Timestamp};
 
-use crate::support::requests::{batch, body_of};
+use crate::support::requests::{batch, body_of, start_at};
 use crate::support::test_cluster::{ONE, TestCluster};
 
 /// Every broker has an open connection with this id.
@@ -24,6 +24,14 @@ fn start(nodes: u32) -> TestCluster {
 
 fn create(cluster: &mut TestCluster, topic: (&str, i32, i16), configs: &[(&str, &str)]) {
     assert_eq!(cluster.create(ONE, CONN, topic, configs), 0);
+    cluster.pass(Duration::from_secs(1));
+}
+
+fn delete_records(cluster: &mut TestCluster, leader: NodeId, topic: &str, before: i64) {
+    let mut request = start_at(before);
+    request.topics[0].name = topic.into();
+    let response = body_of!(DeleteRecords, cluster.ask(leader, CONN, 2, request));
+    assert_eq!(response.topics[0].partitions[0].low_watermark, before);
     cluster.pass(Duration::from_secs(1));
 }
 
@@ -180,8 +188,22 @@ fn coordinator_reports_the_lag_of_partitions_that_only_other_brokers_hold() {
     assert_eq!(lags(&cluster), [format!("readers {topic} 3")]);
     assert_eq!(cluster.metrics(coordinator).lags.len(), 1);
 
+    delete_records(&mut cluster, leader, topic, 4);
+    assert_eq!(lags(&cluster), [format!("readers {topic} 1")]);
+
     cluster.ask(coordinator, CONN, 2, DeleteGroupsRequest { groups_names: vec!["readers".into()] });
     assert_eq!(lags(&cluster), [""; 0]);
+}
+
+#[test]
+fn deleted_records_do_not_count_as_lag() {
+    let mut cluster = start(1);
+    create(&mut cluster, ("tides", 1, 1), &[]);
+    cluster.produce(ONE, CONN, "tides", batch(None, &["1", "2", "3"], 1));
+    find_coordinator(&mut cluster);
+    commit(&mut cluster, ONE, "readers", "tides", &[1]);
+    delete_records(&mut cluster, ONE, "tides", 3);
+    assert_eq!(lags(&cluster), ["readers tides 0"]);
 }
 
 #[test]

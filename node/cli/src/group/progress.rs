@@ -22,7 +22,7 @@ pub(super) struct PartitionProgress {
     pub(super) lag: Option<u64>,
     /// The member that reads the partition, or the number of such members in a share group.
     pub(super) readers: String,
-    /// Why the lag is unknown, or is not the number of offsets that the group will read.
+    /// Why the lag is unknown, or is not the distance from the offset to the end.
     pub(super) note: Option<String>,
     pub(super) json: Json,
     pub(super) line: String,
@@ -39,7 +39,12 @@ struct PartitionLag {
 }
 
 impl PartitionLag {
-    /// Says why the lag is unknown, or is not the number of offsets that the group will read.
+    /// Deleted records do not count.
+    fn lag(&self) -> Option<u64> {
+        Some((self.end? - self.position?.max(self.start?)).max(0).unsigned_abs())
+    }
+
+    /// Says why the lag is unknown, or is not the distance from the committed offset to the end.
     fn note(&self) -> Option<String> {
         let is_below = |low: Option<i64>, high: Option<i64>| low.zip(high).filter(|(low, high)| low < high);
         if let Some((position, start)) = is_below(self.position, self.start) {
@@ -67,7 +72,7 @@ pub(super) async fn describe_partitions(
     let ends = list_offsets(driver, &partitions, OffsetSpec::Latest, UNREACHABLE_MAX).await?;
     let readable: Vec<_> = ends.keys().cloned().collect();
     let starts = list_offsets(driver, &readable, OffsetSpec::Earliest, UNREACHABLE_MAX).await?;
-    let reasons = diagnose(driver, partitions.iter().filter(|partition| !ends.contains_key(partition))).await;
+    let reasons = diagnose(driver, partitions.iter().filter(|partition| !starts.contains_key(partition))).await;
     let row = |key: TopicPartition| PartitionLag {
         position: committed.get(&key).copied(),
         start: starts.get(&key).copied().flatten(),
@@ -78,7 +83,6 @@ pub(super) async fn describe_partitions(
     };
     let rows: Vec<PartitionLag> = partitions.into_iter().map(row).collect();
     let assignee = |row: &PartitionLag| assignees.get(&(row.topic.clone(), row.partition)).copied();
-    let lag = |row: &PartitionLag| row.position.zip(row.end).map(|(position, end)| (end - position).max(0));
     let described = rows.iter().map(|row| {
         let PartitionLag { topic, partition, position, end, .. } = row;
         let value = json!({
@@ -86,12 +90,13 @@ pub(super) async fn describe_partitions(
             "partition": partition,
             "position": position,
             "end": end,
-            "lag": lag(row),
+            "lag": row.lag(),
             "note": row.note(),
             "member": assignee(row).map(|member| &member.id),
         });
         let note = row.note().map(|note| format!("  ({note})")).unwrap_or_default();
-        let [position, end, lag_text] = [*position, *end, lag(row)].map(or_dash);
+        let [position, end] = [*position, *end].map(or_dash);
+        let lag_text = or_dash(row.lag());
         let assignee = or_dash(assignee(row).map(member_label));
         let line =
             format!("{topic} {partition}  committed {position}  end {end}  lag {lag_text}  read by {assignee}{note}");
@@ -100,7 +105,7 @@ pub(super) async fn describe_partitions(
             partition: *partition,
             offset: row.position,
             end: row.end,
-            lag: lag(row).map(i64::unsigned_abs),
+            lag: row.lag(),
             readers: assignee,
             note: row.note(),
             json: value,

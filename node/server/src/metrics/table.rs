@@ -503,8 +503,9 @@ const GROUPS: &[Metric<Source>] = &[
         "tidelog_consumer_group_lag",
         Gauge,
         "The high watermark minus the committed offset, summed over the partitions of a topic for which a group has \
-         committed an offset. Only the group's coordinator reports it. For a share group, each broker reports the \
-         records that are neither acknowledged nor archived in the partitions that it leads.",
+         committed an offset. Deleted records do not count. Only the group's coordinator reports it. For a share \
+         group, each broker reports the records that are neither acknowledged nor archived in the partitions that it \
+         leads.",
         Source::BrokerSeries(|it| {
             it.lags.iter().map(|it| number([it.group.as_str().into(), it.topic.as_str().into()], it.lag)).collect()
         }),

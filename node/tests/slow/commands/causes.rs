@@ -51,6 +51,7 @@ fn group_reads_what_is_left_after_its_offset_was_deleted() {
     cluster.exits(0, "topic delete-records t --before 3", "");
     let (description, _) = cluster.exits(0, "group describe g", "");
     assert!(description.contains("(offsets 1 to 2 were deleted unread)"), "{description}");
+    assert!(description.contains("committed 1  end 5  lag 2"), "{description}");
     let (records, warning) = cluster.exits(0, "consume t --group g --exit-at-end", "");
     assert_eq!(records, "3\n4\n");
     assert!(warning.contains("offsets 1 to 2 of t-0 were deleted"), "{warning}");

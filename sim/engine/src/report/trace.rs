@@ -85,7 +85,7 @@ pub(crate) fn routine(digest: &mut Digest, envelope: &Envelope) {
     if let Some(status) = &envelope.status {
         hash(&[status.disk_full.into(), status.lists_all_leaders.into(), status.stopping.unwrap_or(0)]);
         status.out_of_sync.iter().for_each(|(group, node)| hash(&[group.0, node.0.into()]));
-        status.high_watermarks.iter().flatten().for_each(|(group, offset)| hash(&[group.0, offset.0 as u64]));
+        status.watermarks.iter().flatten().for_each(|(group, log)| hash(&[group.0, log.high.0 as u64]));
     }
     for GroupMessage { group, raft, .. } in &envelope.messages {
         hash(&[group.0, raft.kind as u64, raft.term.0, raft.index.0, raft.commit.0, raft.entries.len() as u64]);

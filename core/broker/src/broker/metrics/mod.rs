@@ -15,8 +15,9 @@ use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::{self, ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;
-use crate::id::{Offset, RaftGroupId, TopicId};
+use crate::id::{RaftGroupId, TopicId};
 use crate::object_store::StoreMetrics;
+use crate::peer_protocol::Watermarks;
 use crate::requests::fetch::sessions::FetchSessionMetrics;
 use crate::requests::share_partitions::SharePartitionMetrics;
 use crate::requests::traffic::Traffic;
@@ -123,8 +124,8 @@ pub struct ConsumerLag {
     pub group: String,
     /// The topic's name.
     pub topic: String,
-    /// The high watermark minus the committed offset, summed over the partitions for which both are known. For a share
-    /// group, it is the number of records that are neither acknowledged nor archived.
+    /// The undeleted offsets from the committed one to the end, summed over the partitions for which both are known.
+    /// For a share group, it is the number of records that are neither acknowledged nor archived.
     pub lag: u64,
 }
 
@@ -365,10 +366,10 @@ impl Broker {
         // The id leaves out the offsets of a deleted topic, even if its name is in use again.
         let lags = table.offsets(group).filter_map(|(_, partition, entry)| {
             let topic = image.topic(entry.offset.topic)?;
-            let end = self.high_watermark(topic.partitions.get(usize::try_from(partition).ok()?)?.group)?;
+            let log = self.watermarks(topic.partitions.get(usize::try_from(partition).ok()?)?.group)?;
+            let lag = log.high.0.saturating_sub(entry.offset.offset.max(log.low.0));
             // A negative offset means that the consumer has no position.
-            (entry.offset.offset >= 0)
-                .then(|| (topic, u64::try_from(end.0.saturating_sub(entry.offset.offset)).unwrap_or(0)))
+            (entry.offset.offset >= 0).then(|| (topic, u64::try_from(lag).unwrap_or(0)))
         });
         let mut lags = lags.peekable();
         while let Some((topic, mut lag)) = lags.next() {
@@ -380,12 +381,9 @@ impl Broker {
         table.count(group)
     }
 
-    /// Returns the highest high watermark of a partition that this broker knows, from its own replica or from a leader.
-    fn high_watermark(&self, group: RaftGroupId) -> Option<Offset> {
-        let local = self.replicas.get(group).map(|replica| replica.machine.log.next_offset());
-        let peers = &self.cluster.peers;
+    fn watermarks(&self, group: RaftGroupId) -> Option<Watermarks> {
         // Leaders do not report empty partitions.
-        let empty = || self.route(group).filter(|route| peers.reports_high_watermarks(route.node)).map(|_| Offset(0));
-        local.max(peers.high_watermark(group)).or_else(empty)
+        let is_reported = || self.route(group).is_some_and(|route| self.cluster.peers.reports_watermarks(route.node));
+        self.cluster.watermarks(&self.replicas, group).or_else(|| is_reported().then(Watermarks::default))
     }
 }

@@ -174,7 +174,7 @@ impl LastingCheck {
         let groups = partition_groups(machines, TOPIC);
         let replicas = spared_brokers(machines).flat_map(|broker| broker.status().groups);
         let leaders = replicas.filter(|replica| replica.serving && groups.contains(&replica.group));
-        let lag: u64 = leaders.map(|leader| leader.next_offset.0.abs_diff(COMMITTED.0)).sum();
+        let lag: u64 = leaders.map(|leader| leader.next_offset.0.abs_diff(leader.log_start.max(COMMITTED).0)).sum();
         let is_own = |group: &str, topic: &str| group == GROUP && topic == TOPIC;
         let reported = sum_of_metrics(machines, |it| {
             it.lags.iter().filter(|it| is_own(&it.group, &it.topic)).map(|it| it.lag).sum()
