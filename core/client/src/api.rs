@@ -453,6 +453,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Definite { error: ErrorCode::IllegalSaslState, message } => f.write_str(message),
+            Self::Definite { error, message } if message.contains(error.name()) => f.write_str(message),
             Self::Definite { error, message } => write!(f, "{message} ({})", error.name()),
             Self::Unknown { why } => write!(f, "{why}; the outcome is unknown"),
         }

@@ -329,6 +329,8 @@ fn is_permanent(error: ErrorCode) -> bool {
 fn error_message(part: &PartitionProduceResponse) -> Option<String> {
     let record = part.record_errors.iter().find_map(|record| record.batch_index_error_message.as_deref());
     match (part.error_message.as_deref(), record) {
+        // Kafka's summary then only wraps the records' messages in the text of Java objects.
+        (Some(batch), Some(record)) if batch.contains(record) => Some(record.to_owned()),
         (Some(batch), Some(record)) => Some(format!("{batch}: {record}")),
         (message, None) | (None, message) => message.map(str::to_owned),
     }

@@ -1,7 +1,7 @@
 //! The client of a registry, against scripted responses.
 
 use serde_json::{Value as Json, json};
-use tidelog_schemas::client::{Client, Expiry, Framed, Miss, Outage, Query, Request, Response, Submission};
+use tidelog_schemas::client::{Client, Expiry, Framed, Miss, Outage, Query, Request, Response, Submission, readable};
 use tidelog_schemas::wire::SchemaId;
 use tidelog_schemas::{JsonStyle, SchemaType, Usage};
 
@@ -18,6 +18,25 @@ fn respond(client: &mut Client, request: &Request, status: u16, body: &Json) -> 
 
 fn by_id(id: i32) -> Query {
     Query::by_id(SchemaId::Id(id), "")
+}
+
+#[test]
+fn incompatibilities_of_each_registry_become_sentences() {
+    let old = "{oldSchemaVersion: 2}, {oldSchema: '{errorType:'X', description:'quoted'}'}, {compatibility: 'FULL'}";
+    for (details, expected) in [
+        (
+            format!("{{errorType:'A', path:'R.a', description:'No default'}}, {old}"),
+            "R.a: No default (A). The old schema is version 2.",
+        ),
+        (
+            "{errorType:'A', description:'Field 'a'', additionalInfo:'a'}, {errorType:\"B\", description:\"Type.'}"
+                .into(),
+            "Field 'a' (A). Type (B).",
+        ),
+    ] {
+        assert_eq!(readable(&format!("Incompatible, details: [{details}]")), format!("Incompatible. {expected}"));
+    }
+    assert_eq!(readable("Invalid, details: [unknown]"), "Invalid, details: [unknown]");
 }
 
 #[test]
@@ -163,6 +182,7 @@ fn only_a_verdict_of_the_registry_is_a_refusal() {
         assert_eq!(respond(&mut client, &request, status, &body).unwrap_err().status, Some(status));
         assert_eq!(request_of(client.get(&by_id(1), 0)), request);
     }
+    assert!(respond(&mut client, &request, 401, &error(401)).unwrap_err().message.contains("basic.auth.user.info"));
     assert_eq!(client.receive(&request, Err("refused".to_owned()), 0).unwrap_err().status, None);
 
     respond(&mut client, &request, 404, &error(40403)).unwrap();

@@ -12,6 +12,7 @@
 mod cache;
 mod doubts;
 mod http;
+mod messages;
 mod parsing;
 mod query;
 
@@ -21,6 +22,7 @@ use self::cache::{Cache, Content};
 use self::doubts::{Doubts, Verdict};
 use self::http::Stored;
 pub use self::http::{CONTENT_TYPE, RESPONSE_BYTES_MAX, Request, Response, encoded};
+pub use self::messages::{incompatibilities, readable};
 use self::parsing::Parsing;
 pub use self::query::{Part, Query, Submission};
 use crate::error::ValueError;

@@ -190,7 +190,7 @@ impl Planner<'_> {
         if result["is_compatible"] == true {
             return Ok(());
         }
-        Err(refusal(declared, &reasons(&result).join(", ")))
+        Err(refusal(declared, &reasons(&result).join(". ")))
     }
 
     fn check_here(

@@ -10,7 +10,7 @@ use tidelog_rest::encoded;
 use tidelog_schemas::SchemaType;
 
 use super::file::{self, Format, SubjectVersion};
-use super::rest::{RegistryClient, reasons, subject_path};
+use super::rest::{RegistryClient, messages, reasons, subject_path};
 use crate::client::{ProfileArgs, print_result};
 use crate::connector::rest::url;
 use crate::error::CommandError;
@@ -184,7 +184,7 @@ pub(super) fn check(args: &ConnectionArgs, file: &FileArgs) -> Result<(), Comman
         format!("/compatibility{}", subject_path(subject, &format!("/versions?verbose=true&normalize={normalize}")));
     let result = client.call(&format!("check {}", file.file.display()), "POST", &path, Some(&body))?;
     let is_compatible = result["is_compatible"] == true;
-    let messages = reasons(&result);
+    let messages = messages(&result);
     let mut out = output::stdout();
     if args.json {
         writeln!(out, "{}", json!({ "subject": subject, "compatible": is_compatible, "messages": messages }))?;
@@ -194,7 +194,7 @@ pub(super) fn check(args: &ConnectionArgs, file: &FileArgs) -> Result<(), Comman
         writeln!(out, "{} is compatible with subject {subject}.", file.file.display())?;
     } else {
         writeln!(out, "{} is not compatible with subject {subject}:", file.file.display())?;
-        messages.iter().try_for_each(|message| writeln!(out, "  {message}"))?;
+        reasons(&result).iter().try_for_each(|reason| writeln!(out, "  {reason}"))?;
     }
     out.flush()?;
     if is_compatible { Ok(()) } else { Err(CommandError::Reported) }

@@ -6,7 +6,7 @@ use std::time::{Duration as StdDuration, Instant};
 use serde_json::Value as Json;
 use tidelog_protocol::time::Duration;
 use tidelog_registry_client::{RegistryHttp, is_passing};
-use tidelog_schemas::client::encoded;
+use tidelog_schemas::client::{encoded, incompatibilities, readable};
 use tidelog_service::warn;
 
 use crate::client::{PropertySource, Service};
@@ -45,9 +45,16 @@ pub(super) fn explain_unreachable(why: &str) -> String {
 }
 
 /// Returns the messages of a compatibility check, without the one that quotes the old schema.
-pub(crate) fn reasons(result: &Json) -> Vec<&str> {
+pub(super) fn messages(result: &Json) -> Vec<&str> {
     let messages = result["messages"].as_array().into_iter().flatten().filter_map(Json::as_str);
     messages.filter(|message| !message.starts_with("{oldSchema:")).collect()
+}
+
+/// Returns the [`messages`] as sentences, if they have a known form.
+pub(crate) fn reasons(result: &Json) -> Vec<String> {
+    let messages = messages(result);
+    let sentences = incompatibilities(&messages.join(", "));
+    if sentences.is_empty() { messages.into_iter().map(str::to_owned).collect() } else { sentences }
 }
 
 pub(crate) fn subject_path(subject: &str, suffix: &str) -> String {
@@ -230,9 +237,7 @@ fn successful(action: &str, (code, parsed): (u16, Json)) -> Result<Json, String>
 }
 
 fn rejection(action: &str, code: u16, response: &Json) -> String {
-    let why = response["message"].as_str().map_or_else(|| format!("the registry returned HTTP {code}"), str::to_owned);
-    // A refusal may quote the whole old schema.
-    let why = why.split_once(", {oldSchema:").map_or_else(|| why.clone(), |(reasons, _)| format!("{reasons}]"));
+    let why = response["message"].as_str().map_or_else(|| format!("the registry returned HTTP {code}"), readable);
     let hint = match response["error_code"].as_u64() {
         _ if code == 401 => "; put USER:PASSWORD@ before the host in the URL",
         Some(40401) => "; list the subjects with `tidelog schema list`",
