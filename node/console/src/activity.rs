@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tidelog_client::{ErrorCode, Failure, GroupType, Topic};
 
 use super::history::{History, Sample, Subject};
-use super::kafka::{ByPartition, Client, GroupProgress, Pool, total};
+use super::kafka::{ByPartition, Client, GroupProgress, Pool, Watermarks, total};
 use super::problem::Problem;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -28,11 +28,11 @@ impl Budget {
 }
 
 /// Returns `None` if the lag in any partition is unknown.
-pub(super) fn group_sample(progress: &GroupProgress, ends: &ByPartition<i64>) -> Option<Sample> {
+pub(super) fn group_sample(progress: &GroupProgress, logs: &Watermarks) -> Option<Sample> {
     let mut sample = Sample { at: Instant::now(), offsets: 0, partitions: progress.offsets.len(), lag: 0 };
     for partition in progress.partitions() {
         sample.offsets = sample.offsets.saturating_add(*progress.offsets.get(partition)?);
-        sample.lag = sample.lag.saturating_add(progress.lag(partition, ends)?);
+        sample.lag = sample.lag.saturating_add(progress.lag(partition, logs)?);
     }
     Some(sample)
 }
@@ -78,8 +78,8 @@ pub(super) async fn measure_groups(
     let partitions =
         committed.iter().flatten().flat_map(GroupProgress::partitions).map(|key| (key.clone(), ())).collect();
     let topics = client.locate(&partitions).await?;
-    let (_, ends) = client.watermarks(&topics).await;
-    Ok(committed.iter().map(|offsets| group_sample(offsets.as_ref()?, &ends)).collect())
+    let logs = client.watermarks(&topics).await;
+    Ok(committed.iter().map(|offsets| group_sample(offsets.as_ref()?, &logs)).collect())
 }
 
 /// Samples the watched subjects, and returns the pause before the next round. If there are none, it sends no request.
@@ -107,6 +107,6 @@ async fn sample(clients: &Pool, subjects: &[Subject]) -> Result<Vec<(Subject, Op
     let of_groups = measure_groups(&mut client, &groups, Budget::PAGE).await?;
     let of_groups = groups.iter().map(|&(name, group_type)| Subject::Group(name.to_owned(), group_type)).zip(of_groups);
     let topics = client.topics(Some(topics)).await?;
-    let (_, ends) = client.watermarks(&topics).await;
+    let ends = client.watermarks(&topics).await.ends;
     Ok(of_groups.chain(topics.iter().map(|it| (Subject::Topic(it.name.clone()), topic_sample(it, &ends)))).collect())
 }

@@ -38,6 +38,8 @@ pub(super) struct Cx {
     pub(super) authorization: Option<String>,
     /// The `Authorization` header in any case. Only a service in this process may get it.
     pub(super) login: Option<String>,
+    /// Distinguishes the forms in the response from those on every other page.
+    pub(super) nonce: String,
 }
 
 impl Cx {

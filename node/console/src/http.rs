@@ -12,6 +12,7 @@ use super::context::{Console, Cx};
 use super::params::Params;
 use super::problem::Problem;
 use super::routes;
+use super::submissions::Submissions;
 
 /// Trusted Types make the browser refuse every way in which a script could turn a string into markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -44,18 +45,18 @@ pub(super) fn handler(requests: mpsc::UnboundedSender<PendingRequest>, connectio
 }
 
 /// Responds to a request, or abandons it when its connection closes.
-pub(super) async fn serve(console: Rc<Console>, (request, mut reply): PendingRequest) {
+pub(super) async fn serve(console: Rc<Console>, submissions: Rc<Submissions>, (request, mut reply): PendingRequest) {
     let peer = request.connection.peer;
     tokio::select! {
-        response = respond(console, request) => drop(reply.send(response)),
+        response = respond(console, submissions, request) => drop(reply.send(response)),
         () = reply.closed() => debug!(%peer, error = "the connection closed", "a request to the console failed"),
     }
 }
 
-async fn respond(console: Rc<Console>, request: Request) -> Response {
+async fn respond(console: Rc<Console>, submissions: Rc<Submissions>, request: Request) -> Response {
     let started = Instant::now();
     let mut response = match admit(&console, &request) {
-        Ok(()) => dispatch(console, request).await,
+        Ok(()) => dispatch(console, submissions, request).await,
         Err(refusal) => {
             console.access.refused("console", &request, &refusal).await;
             Response::text(refusal.status(), refusal.with_hint("log in with a user from the --http-auth file"))
@@ -78,7 +79,7 @@ fn admit(console: &Console, request: &Request) -> Result<(), Refusal> {
     console.guard.admit(|name| request.header(name).filter(|_| !(follows_link && name == "sec-fetch-site")))
 }
 
-async fn dispatch(console: Rc<Console>, mut request: Request) -> Response {
+async fn dispatch(console: Rc<Console>, submissions: Rc<Submissions>, mut request: Request) -> Response {
     let uri = request.head.uri.clone();
     let (path, query) = (uri.path(), Params::of_query(uri.query().unwrap_or_default()));
     let authorization = request.head.headers.get("authorization").and_then(|it| it.to_str().ok()).map(str::to_owned);
@@ -92,12 +93,17 @@ async fn dispatch(console: Rc<Console>, mut request: Request) -> Response {
     }
     let login = authorization.clone();
     let authorization = authorization.filter(|_| session.user.is_none());
-    let cx = Cx { console, caller, session, query, form: Params::default(), authorization, login };
+    let nonce = hex::encode(crate::host::random::<16>());
+    let cx = Cx { console, caller, session, query, form: Params::default(), authorization, login, nonce };
     match request.head.method {
         Method::GET | Method::HEAD => routes::get(&cx, path).await,
         Method::POST => match read_form(&mut request).await {
-            Ok(form) => routes::post(&Cx { form, ..cx }, path).await,
-            Err(problem) => routes::finish(&cx, path, Err(problem)),
+            Ok(form) if path == "/sql/run" => routes::run_sql(&Cx { form, ..cx }),
+            Ok(form) => {
+                let cx = Rc::new(Cx { form, ..cx });
+                routes::finish(&cx, path, submissions.post(&cx, path).await)
+            }
+            Err(problem) => routes::finish(&cx, path, problem.into()),
         },
         _ => Response::text(StatusCode::METHOD_NOT_ALLOWED, "only GET, HEAD and POST are supported"),
     }

@@ -28,6 +28,12 @@ const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
 /// Values by topic name and partition index.
 pub(super) type ByPartition<T> = BTreeMap<(String, i32), T>;
 
+/// The log start offsets and the end offsets of the partitions that can be read.
+pub(super) struct Watermarks {
+    pub(super) starts: ByPartition<i64>,
+    pub(super) ends: ByPartition<i64>,
+}
+
 /// The clients of one identity.
 pub(super) struct Pool {
     pub(super) broker: Rc<LocalBroker>,
@@ -237,19 +243,23 @@ impl Client<'_> {
         led.map(|it| ((it.topic.clone(), it.partition), it)).collect()
     }
 
-    /// Returns the log start offsets and the end offsets of the partitions that can be read, with one request per
-    /// leader. It does not wake quiescent Raft groups.
-    pub(super) async fn watermarks(&mut self, topics: &[Topic]) -> (ByPartition<i64>, ByPartition<i64>) {
+    /// Sends one request per leader. It does not wake quiescent Raft groups.
+    pub(super) async fn watermarks(&mut self, topics: &[Topic]) -> Watermarks {
         let led = by_leader(topics, |name, it| (name.to_owned(), it.partition, it.leader_epoch));
         let calls = led.into_iter().map(|(broker, partitions)| call::read_watermarks(broker, partitions));
         let all: Vec<_> = self.read_all(calls).await.into_iter().flatten().flatten().collect();
         let starts = all.iter().map(|(topic, index, range)| ((topic.clone(), *index), range.start.0)).collect();
-        (starts, all.into_iter().map(|(topic, index, range)| ((topic, index), range.end.0)).collect())
+        let ends = all.into_iter().map(|(topic, index, range)| ((topic, index), range.end.0)).collect();
+        Watermarks { starts, ends }
     }
 
-    /// Returns the first offset at or after a time in the partitions that can be read, or `i64::MAX` if there is none.
-    pub(super) async fn offsets_at(&mut self, topics: &[Topic], time: time::Timestamp) -> ByPartition<i64> {
-        let (at, level) = (OffsetSpec::Timestamp(time), IsolationLevel::ReadUncommitted);
+    /// Looks up an offset in the partitions that can be read. It is `i64::MAX` where there is none.
+    pub(super) async fn offsets_at(
+        &mut self,
+        topics: &[Topic],
+        at: OffsetSpec,
+        level: IsolationLevel,
+    ) -> ByPartition<i64> {
         let lookup = |(broker, partitions)| call::list_partition_offsets(broker, partitions, at, level);
         let led = by_leader(topics, |name, it| (name.to_owned(), it.partition));
         let offsets = self.read_all(led.into_iter().map(lookup)).await.into_iter().flatten().flatten();
@@ -305,12 +315,13 @@ impl GroupProgress {
         self.offsets.keys().chain(self.share_lags.keys().filter(|key| !self.offsets.contains_key(*key)))
     }
 
-    /// A share group's lag leaves out the records after its start offset that it has already acknowledged.
-    pub(super) fn lag(&self, partition: &(String, i32), ends: &ByPartition<i64>) -> Option<i64> {
-        match self.share_lags.get(partition) {
-            Some(lag) => *lag,
-            None => Some((ends.get(partition)? - self.offsets.get(partition)?).max(0)),
+    /// Deleted records do not count, and neither do those that a share group has acknowledged.
+    pub(super) fn lag(&self, partition: &(String, i32), logs: &Watermarks) -> Option<i64> {
+        if let Some(lag) = self.share_lags.get(partition) {
+            return *lag;
         }
+        let next = self.offsets.get(partition)?.max(logs.starts.get(partition)?);
+        Some((logs.ends.get(partition)? - next).max(0))
     }
 }
 

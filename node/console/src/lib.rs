@@ -19,6 +19,7 @@ mod records;
 mod routes;
 mod schemas;
 mod sessions;
+mod submissions;
 mod target;
 mod view;
 mod worker;
@@ -70,10 +71,11 @@ pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
             let schemas = registry.map(|registry| Rc::new(schemas::Schemas::new(registry)));
             let console =
                 Rc::new(Console { guard, access, is_read_only, worker, schemas, sql, has_authorizer, sessions });
+            let submissions = Rc::new(submissions::Submissions::new(connections_max));
             let expiring = Rc::clone(&console);
             spawn_local(async move { expiring.sessions.expire_forever().await });
             while let Some(request) = requests.recv().await {
-                spawn_local(http::serve(Rc::clone(&console), request));
+                spawn_local(http::serve(Rc::clone(&console), Rc::clone(&submissions), request));
             }
         });
     })?;

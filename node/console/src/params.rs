@@ -1,6 +1,7 @@
 //! Reads the parameters of queries and forms, and builds URLs.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::str::FromStr;
 
 use tidelog_protocol::time::Timestamp;
@@ -13,7 +14,7 @@ const NAME_BYTES_MAX: usize = i16::MAX as usize;
 /// A reset has a field for each of a group's offsets.
 const FIELDS_MAX: usize = tidelog_protocol::limits::GROUP_POSITIONS_MAX + 100;
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Hash)]
 pub(super) struct Params(BTreeMap<String, String>);
 
 impl Params {
@@ -91,6 +92,13 @@ impl Params {
 
 fn missing(name: &str) -> Problem {
     Problem::invalid(format!("A value for {name} is required."))
+}
+
+/// Returns a short text for a form, which shows at its submission whether `value` is still the same.
+pub(super) fn fingerprint(value: impl Hash) -> String {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish().to_string()
 }
 
 /// Returns a URL with the parameters that are not empty.

@@ -16,15 +16,16 @@ pub(super) fn is_download(path: &str) -> bool {
 }
 
 pub(super) async fn get(cx: &Cx, path: &str) -> Response {
+    let failed = |problem| View::of_problem(problem).render(cx, path);
     let (content_type, content) = match path {
         "/assets/base.css" => ("text/css; charset=utf-8", tidelog_html::STYLESHEET),
         "/assets/console.css" => ("text/css; charset=utf-8", include_str!("assets/console.css")),
         "/assets/console.js" => ("text/javascript; charset=utf-8", include_str!("assets/console.js")),
         "/assets/sql.js" => ("text/javascript; charset=utf-8", include_str!("assets/sql.js")),
         "/assets/logo.svg" => ("image/svg+xml", include_str!("assets/logo.svg")),
-        "/topic/export" => return finish(cx, path, export::messages(cx).await),
-        "/topic/download" => return finish(cx, path, export::part(cx).await),
-        _ => return finish(cx, path, show(cx, path).await.map(Reply::from)),
+        "/topic/export" => return export::messages(cx).await.unwrap_or_else(failed),
+        "/topic/download" => return export::part(cx).await.unwrap_or_else(failed),
+        _ => return show(cx, path).await.map_or_else(failed, |view| view.render(cx, path)),
     };
     Response::new(StatusCode::OK).body(content_type, content)
 }
@@ -75,7 +76,6 @@ async fn submit(cx: &Cx, path: &str) -> Result<Reply, Problem> {
         "/schemas/new" => schema_changes::register(cx).await,
         "/schema" => schema_changes::delete(cx).await,
         "/sql" => sql::submit(cx).await,
-        "/sql/run" => sql::stream(cx),
         "/connector" => connectors::submit(cx).await,
         "/connector/edit" => connector_form::submit(cx).await,
         _ => Err(Problem::not_found("The console has no form at this address.")),
@@ -88,22 +88,24 @@ fn writable(cx: &Cx) -> Result<&Cx, Problem> {
 }
 
 /// Submits a form. If that fails, shows the form again with the error and the user's input.
-pub(super) async fn post(cx: &Cx, path: &str) -> Response {
-    let result = match submit(cx, path).await {
-        Ok(reply) => Ok(reply),
+pub(super) async fn post(cx: &Cx, path: &str) -> Reply {
+    match submit(cx, path).await {
+        Ok(reply) => reply,
         Err(problem) => match show(cx, path).await {
-            Ok(view) => Ok(view.with_problem(problem).into()),
-            Err(_) => Err(problem),
+            Ok(view) => view.with_problem(problem).into(),
+            Err(_) => problem.into(),
         },
-    };
-    finish(cx, path, result)
+    }
 }
 
-pub(super) fn finish(cx: &Cx, path: &str, result: Result<Reply, Problem>) -> Response {
-    match result {
-        Ok(Reply::Page(view)) => view.render(cx, path),
-        Ok(Reply::Redirect(url)) => Response::new(StatusCode::SEE_OTHER).header("location", &url),
-        Ok(Reply::Download(response)) => response,
-        Err(problem) => View::of_problem(problem).render(cx, path),
+/// Responds to the script of the SQL editor, which shows the text of an error.
+pub(super) fn run_sql(cx: &Cx) -> Response {
+    writable(cx).and_then(sql::stream).unwrap_or_else(|problem| Response::text(problem.status, problem.message))
+}
+
+pub(super) fn finish(cx: &Cx, path: &str, reply: Reply) -> Response {
+    match reply {
+        Reply::Page(view) => view.render(cx, path),
+        Reply::Redirect(url) => Response::new(StatusCode::SEE_OTHER).header("location", &url),
     }
 }

@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use tidelog_client::Consumed;
 use tidelog_protocol::time::Timestamp;
 use tidelog_registry_client::{RegistryHttp, header};
-use tidelog_schemas::client::{Client, Expiry, Miss, Part, Query, Registered, Response};
+use tidelog_schemas::client::{Client, Expiry, Miss, Part, Query, Registered, Response, readable};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, SchemaType};
 use tidelog_service::caller::Action;
@@ -177,7 +177,7 @@ impl Schemas {
             audit.finish(status);
         }
         let body: Json = serde_json::from_slice(&body).unwrap_or_default();
-        let message = body["message"].as_str().map_or_else(|| format!("HTTP {status}"), str::to_owned);
+        let message = body["message"].as_str().map_or_else(|| format!("The registry returned HTTP {status}"), readable);
         let message = message.trim_end_matches('.');
         match status {
             200..300 if !body.is_null() => Ok(body),

@@ -9,8 +9,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from harness import wait_until
-from playwright.sync_api import Browser, Locator, Page, expect
+from harness import scratch_directory, wait_until
+from playwright.sync_api import Browser, Locator, Page, Route, expect
 
 from .console_node import Node, fill_shop
 from .pages import IMAGES, check_accessibility, check_fits_phone, checked_page
@@ -39,14 +39,44 @@ def press(page: Page, label: str) -> None:
         page.locator("main :is(a, button)").and_(page.get_by_text(label, exact=True)).last.click()
 
 
-def submit(page: Page, button: str, fields: dict[str, str]) -> None:
+def fill(page: Page, fields: dict[str, str]) -> None:
     for label, value in fields.items():
         field = page.get_by_label(label, exact=True).and_(page.locator("input, select, textarea"))
         if field.evaluate("it => it.tagName") == "SELECT":
             field.select_option(label=value)
         else:
             field.fill(value)
+
+
+def submit(page: Page, button: str, fields: dict[str, str]) -> None:
+    fill(page, fields)
     press(page, button)
+
+
+def centre(page: Page, button: str) -> tuple[float, float]:
+    locator = page.get_by_role("button", name=button, exact=True)
+    locator.hover()
+    box = locator.bounding_box()
+    assert box
+    return box["x"] + box["width"] / 2, box["y"] + box["height"] / 2
+
+
+def press_twice(page: Page, button: str) -> None:
+    """Clicks a button again after the node has responded, but before the browser has seen the response."""
+    answered: list[Route] = []
+
+    def hold_back(route: Route) -> None:
+        route.fetch(max_redirects=0)
+        answered.append(route)
+
+    point = centre(page, button)
+    page.route("**/*", hold_back, times=1)
+    page.mouse.click(*point)
+    while not answered:
+        page.wait_for_timeout(20)
+    with page.expect_event("load"):
+        page.mouse.click(*point)
+    answered[0].abort()
 
 
 def shows(page: Page, text: str, selector: str = "main") -> None:
@@ -63,13 +93,14 @@ def appears(page: Page, locator: Locator) -> None:
 
 
 def audit(page: Page) -> None:
+    expect(page.locator("form[method=post]:not(:has([name=nonce]))")).to_have_count(0)
     check_accessibility(page)
     check_fits_phone(page)
 
 
 def download(page: Page, label: str) -> bytes:
     with page.expect_download() as started:
-        page.get_by_role("link", name=label).click()
+        page.get_by_text(label, exact=True).click()
     return started.value.path().read_bytes()
 
 
@@ -94,7 +125,11 @@ def test_cluster_and_topics(page: Page, node: Node) -> None:
     )
     shows(page, MARKUP, "#problem")
     audit(page)
-    submit(page, "Create topic", {"Name": "made", "Cleanup policy": "Compact and delete"})
+    settings = "Other settings, one per line"
+    contradiction = {"Name": "made", "Cleanup policy": "Keep the latest of each key", settings: "cleanup.policy=delete"}
+    submit(page, "Create topic", contradiction)
+    shows(page, "sets cleanup.policy to delete, but it is already set to compact", "#problem")
+    submit(page, "Create topic", {"Cleanup policy": "Compact and delete", settings: "retention.ms=60000"})
     press(page, "Partitions")
     submit(page, "Add partitions", {"New total": "3"})
     expect(page.locator("tbody tr")).to_have_count(3)
@@ -140,6 +175,111 @@ def test_produce_and_resend(page: Page, node: Node) -> None:
     audit(page)
     page.locator(".message").last.click()
     expect(page.locator(".details")).to_have_count(0)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("has_scripts", [True, False])
+def test_second_click_changes_nothing(browser: Browser, node: Node, has_scripts: bool) -> None:
+    topic = f"twice-{has_scripts}"
+    with checked_page(browser, node.url + "/", base_url=node.url, java_script_enabled=has_scripts) as page:
+        page.goto("/topics/new")
+        fill(page, {"Name": topic})
+        press_twice(page, "Create topic")
+        shows(page, "Created", "#done")
+        press(page, "Produce")
+        press_twice(page, "Produce")
+        shows(page, "was written", "#done")
+        assert len(node.records(topic)) == 1
+        # The same message from a new form is meant.
+        page.go_back()
+        press(page, "Produce")
+        assert len(node.records(topic)) == 2
+
+        # The next page has its Resend in the same place. Without the time of animations, it stays just loaded.
+        point = centre(page, "Resend")
+        page.context.new_cdp_session(page).send("Animation.setPlaybackRate", {"playbackRate": 0})
+        with page.expect_navigation():
+            page.mouse.click(*point)
+        page.get_by_role("button", name="Resend").click(force=True)
+        assert len(node.records(topic)) == 3
+
+
+@pytest.mark.quick
+def test_export_and_tail_use_a_search_that_is_not_applied(page: Page, node: Node) -> None:
+    node.produce_records("fruit", [{"value": "apple"}, {"value": "pear"}])
+    page.goto("/topic?name=fruit")
+    fill(page, {"Search": "pear"})
+    assert [json.loads(line)["value"] for line in download(page, "Export").splitlines()] == ["pear"]
+    press(page, "Live tail")
+    expect(page.locator(".message .value")).to_have_text(["pear"])
+    submit(page, "Apply", {"Search": "apple"})
+    shows(page, "Live", "#tailing")
+    submit(page, "End tail", {"Search": "plum"})
+    shows(page, "No messages found.")
+
+
+@pytest.mark.quick
+def test_further_loss_needs_consent(page: Page, node: Node) -> None:
+    node.produce_records("young", [{"value": "kept"}])
+    page.goto("/topic/settings?name=young")
+    unit = page.locator(".setting", has=page.get_by_label("retention.ms", exact=True)).locator(".unit")
+    expect(unit).to_have_text("7 d")
+    fill(page, {"retention.ms": "7"})
+    expect(unit).to_have_text("edited")
+    press(page, "Save changes")
+    shows(page, "retention.ms=7 can delete records of topic young", "#losses")
+    audit(page)
+    assert "retention.ms" not in node.cli("topic", "describe", "young")
+    page.get_by_label("Accept the data loss").check()
+    press(page, "Save changes")
+    expect(unit).to_have_text("7 ms")
+
+
+@pytest.mark.quick
+def test_emptied_topic_has_no_lag(page: Page, node: Node) -> None:
+    node.produce_records("inbox", [{"value": "unread"}] * 5)
+    node.cli("group", "reset-offsets", "late-reader", "--topic=inbox", "--to-offset=1", "--execute")
+    page.goto("/topic/settings?name=inbox")
+    submit(page, "Empty topic", {"Name of the topic to empty": "inbox"})
+    node.produce_records("inbox", [{"value": "new"}])
+    for path in ["/groups?q=late-reader", "/topic/groups?name=inbox"]:
+        page.goto(path)
+        expect(page.locator("tbody .number").first).to_have_text("1")
+    page.goto("/group?name=late-reader")
+    shows(page, "Total lag1Messages", ".stats")
+
+
+def test_reset_commits_only_a_current_preview(page: Page, node: Node) -> None:
+    node.produce_records("dated", ({"value": "v", "timestamp": 1_700_000_000_000 + 1_000 * it} for it in range(9)))
+
+    def commit(offset: int) -> None:
+        node.cli("group", "reset-offsets", "rewinder", "--topic=dated", f"--to-offset={offset}", "--execute")
+
+    def committed() -> object:
+        return json.loads(node.cli("group", "describe", "rewinder", "--json"))["positions"][0]["position"]
+
+    commit(8)
+    page.goto("/group/reset?name=rewinder")
+    submit(page, "Preview", {"Reset to": "Earliest"})
+    submit(page, "Commit offsets", {"Reset to": "Time", "Time (UTC)": "1700000005"})
+    shows(page, "Nothing was committed", "#problem")
+    expect(page.get_by_label("New offset of dated-0")).to_have_value("5")
+    assert committed() == 8
+    commit(2)
+    press(page, "Commit offsets")
+    shows(page, "skips 3")
+    press(page, "Commit offsets")
+    assert committed() == 5
+
+
+def test_rejections_are_sentences(page: Page, node: Node) -> None:
+    node.cli("topic", "create", "strict", "--config=max.message.bytes=100", "--config=cleanup.policy=compact")
+    page.goto("/topic/produce?name=strict")
+    submit(page, "Produce", {"Key": "k", "Value": "v" * 200})
+    shows(page, "A record was not appended to strict-0: it is too large (MESSAGE_TOO_LARGE). Send", "#problem")
+    submit(page, "Produce", {"Key": "", "Value": "v"})
+    cause = "Compacted topic cannot accept message without key in topic partition strict-0 (INVALID_RECORD)."
+    shows(page, f"the broker rejected it: {cause}", "#problem")
 
 
 def test_search_and_export(page: Page, node: Node) -> None:
@@ -216,13 +356,25 @@ def test_transactions(page: Page, node: Node) -> None:
     shows(page, f"{MARKUP}Ongoing")
     shows(page, "ledger-0")
     audit(page)
+    page.goto("/topic/produce?name=ledger")
+    submit(page, "Produce", {"Value": "later"})
+    shows(page, "later", "pre.value")
+    press(page, "Messages")
+    shows(page, "An open transaction holds back the newest messages of partition 0.")
+    audit(page)
+    page.goto("/transactions")
     producer.abort_transaction(60)
     appears(page, page.get_by_text("No open transactions"))
     page.goto("/topic?name=ledger")
-    shows(page, "pending")
-    page.get_by_label("Committed only").check()
+    expect(page.locator(".message .value")).to_have_text(["later"])
+    assert b"pending" not in download(page, "Export")
+    page.get_by_label("Read uncommitted").check()
+    assert b"pending" in download(page, "Export")
     press(page, "Apply")
-    expect(page.locator(".message")).to_have_count(0)
+    page.locator(".message").last.click()
+    shows(page, "pending", ".details")
+    page.goto("/topic/message?name=ledger&partition=0&offset=0")
+    shows(page, "an aborted or open transaction may hide it", "#problem")
 
 
 def test_connectors(page: Page, node: Node) -> None:
@@ -240,6 +392,10 @@ def test_connectors(page: Page, node: Node) -> None:
     submit(page, "Validate", {"Configuration": MARKUP})
     shows(page, "Invalid JSON")
     submit(page, "Edit as form", {"Configuration": json.dumps(config)})
+    press(page, "Validate")
+    shows(page, "The configuration is valid")
+    fill(page, {"tasks.max": "1"})
+    expect(page.locator("main")).not_to_contain_text("The configuration is valid")
     press(page, "Create connector")
     press(page, "Edit")
     assert "sesame" not in page.content()
@@ -251,9 +407,14 @@ def test_connectors(page: Page, node: Node) -> None:
         shows(page, "accepted", "#done")
         appears(page, page.locator(".stats", has_text=state))
 
+    node.consume("views", 1)
+    page.goto("/topic/settings?name=views")
+    submit(page, "Delete topic", {"Name to confirm": "views"})
+    shows(page, f"connector {MARKUP} uses topic views", "#losses")
+
     page.goto("/connector/edit?class=FileStreamSink")
     node.produce_records("broken", [{"value": MARKUP}])
-    submit(page, "Create connector", {"name": "writer", "topics": "broken", "file": str(node.directory / "out")})
+    submit(page, "Create connector", {"name": "writer", "topics": "broken", "file": str(scratch_directory() / "out")})
     appears(page, page.locator(".task pre"))
     audit(page)
     press(page, "Restart task 0")
@@ -264,6 +425,16 @@ def test_connectors(page: Page, node: Node) -> None:
     press(page, MARKUP)
     submit(page, "Delete connector", {"Name to confirm": MARKUP})
     expect(page.locator("tbody tr")).to_have_count(1)
+
+
+def test_file_source_waits_for_a_mistyped_path(page: Page, node: Node) -> None:
+    page.goto("/connector/edit?class=FileStreamSource")
+    submit(page, "Create connector", {"name": "reader", "topic": "lines", "file": str(scratch_directory() / "typo")})
+    appears(page, page.locator(".task", has_text="waiting for the file"))
+    press(page, "Connectors")
+    expect(page.locator("tr", has_text="reader")).to_contain_text("waiting for the file")
+    press(page, "reader")
+    submit(page, "Delete connector", {"Name to confirm": "reader"})
 
 
 def test_groups(page: Page, node: Node) -> None:

@@ -8,7 +8,7 @@ from playwright.sync_api import Browser, expect
 
 from .console_node import SETTINGS
 from .pages import checked_page
-from .test_console import MARKUP, audit, shows, submit
+from .test_console import MARKUP, audit, press_twice, shows
 
 DECLARATION = "CREATE STREAM notes (text STRING) WITH (KAFKA_TOPIC='notes', VALUE_FORMAT='JSON', PARTITIONS=1);"
 
@@ -44,13 +44,31 @@ def test_editor_shows_live_rows_and_errors(browser: Browser, node: Broker) -> No
         audit(page)
 
 
+def test_second_click_runs_nothing_and_a_stopped_node_is_explained(browser: Browser, node: Broker) -> None:
+    url = f"http://{node.admin_address}"
+    with checked_page(browser, url + "/", base_url=url) as page:
+        page.goto("/sql")
+        runs: list[str] = []
+        page.on("request", lambda request: runs.append(request.url) if request.method == "POST" else None)
+        page.get_by_label("Statements").fill(
+            f"{DECLARATION} INSERT INTO notes VALUES ('once'); SELECT * FROM notes EMIT CHANGES;"
+        )
+        page.get_by_role("button", name="Run").dblclick()
+        expect(page.locator("#results td")).to_have_text(["once"])
+        assert len(runs) == 1
+        node.kill()
+        shows(page, "The node has stopped or cannot be reached", "#results .error")
+        node.start()
+
+
 def test_editor_works_without_its_script(browser: Browser, node: Broker) -> None:
     url = f"http://{node.admin_address}"
     with checked_page(browser, url + "/", base_url=url, java_script_enabled=False) as page:
         page.goto("/sql")
         script = f"{DECLARATION} INSERT INTO notes VALUES ('<b id=injected>'); SELECT * FROM notes EMIT CHANGES;"
-        submit(page, "Run", {"Statements": script})
-        shows(page, "<b id=injected>", "#results td")
+        page.get_by_label("Statements").fill(script)
+        press_twice(page, "Run")
+        expect(page.locator("#results td")).to_have_text(["<b id=injected>"])
         shows(page, "The results end here", "#results")
 
 

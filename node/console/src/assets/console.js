@@ -8,6 +8,8 @@ const TAIL_MS = 1_000;
 const TAIL_MAX_MS = 10_000;
 /** The pause between requests is at least this many times the duration of one, which bounds the load on the cluster. */
 const IDLE_FACTOR = 100;
+/** The node runs equal submissions with the same nonce only once. */
+const NONCES = "[name=nonce]";
 
 /** A page that could not be loaded. */
 class LoadError extends Error {
@@ -82,6 +84,9 @@ async function poll(shortest, longest, update) {
 async function refresh() {
   const { page, millis } = await load(location.pathname + location.search);
   const [old, fresh, selection] = [element("#live"), element("#live", page), getSelection()];
+  // The forms keep their nonce, so that a refresh between two clicks does not make the second one count.
+  const nonce = document.querySelector(NONCES)?.getAttribute("value");
+  if (nonce) fresh.querySelectorAll(NONCES).forEach((field) => field.setAttribute("value", nonce));
   if (old.isEqualNode(fresh) || (selection?.type === "Range" && old.contains(selection.anchorNode))) return millis;
   const offsets = [...old.querySelectorAll(".scroll")].map((table) => table.scrollLeft);
   const focused = old.querySelector(":focus")?.cloneNode();
@@ -176,9 +181,16 @@ function onKey(event) {
 }
 
 document.addEventListener("keydown", onKey);
-// The previewed effect of a reset no longer holds once the offset is edited.
+// What the node has derived from a field, such as the effect of a reset, no longer holds once the field is edited.
 document.addEventListener("input", ({ target }) => {
-  if (target instanceof Element) target.closest("tr")?.querySelector(".effect")?.replaceChildren("edited");
+  if (!(target instanceof Element)) return;
+  target.closest("tr, .control")?.querySelector(".derived")?.replaceChildren("edited");
+  target.closest("form")?.querySelector(":scope > .derived")?.remove();
+});
+// Going back to a form and submitting it again is not a second click.
+addEventListener("pageshow", ({ persisted }) => {
+  const nonce = String(Math.random());
+  if (persisted) document.querySelectorAll(NONCES).forEach((field) => field.setAttribute("value", nonce));
 });
 // A reload or a copied link must not repeat the confirmation of a change.
 const address = new URL(document.URL);

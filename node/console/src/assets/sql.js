@@ -8,6 +8,9 @@ const stopButton = /** @type {HTMLElement} */ (document.getElementById("stop"));
 const badge = /** @type {HTMLElement} */ (document.getElementById("tailing"));
 const ROWS_MAX = Number(results.dataset.rows);
 const NOTICES_MAX = 20;
+const DOUBLE_CLICK_MS = 500;
+const DISCONNECTED =
+  "The node has stopped or cannot be reached, so the results end here. Check what has run before you retry.";
 
 /** @param {string} tag @param {string} className @param {string} textContent */
 function create(tag, className, textContent = "") {
@@ -61,11 +64,15 @@ function show(part, table) {
   return table;
 }
 
-/** @param {AbortSignal} signal */
-async function run(signal) {
-  const body = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+/** Throws if the connection fails. @param {URLSearchParams} body @param {AbortSignal} signal */
+async function run(body, signal) {
   const response = await fetch(`${location.origin}/sql/run`, { method: "POST", body, signal });
-  if (!response.ok || !response.body) throw new Error(`The node returned HTTP ${response.status}. Reload the page.`);
+  if (!response.ok || !response.body) {
+    const isText = response.headers.get("content-type")?.startsWith("text/plain");
+    const error = isText ? await response.text() : `The node returned HTTP ${response.status}. Reload the page.`;
+    show({ error }, null);
+    return;
+  }
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   /** @type {Table | null} */
   let table = null;
@@ -81,22 +88,28 @@ async function run(signal) {
 }
 
 let controller = new AbortController();
+let previous = { text: "", at: 0 };
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
+  const body = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+  // A second click must not run the statements again.
+  const isRecent = !stopButton.hidden || event.timeStamp - previous.at < DOUBLE_CLICK_MS;
+  if (isRecent && previous.text === String(body)) return;
+  previous = { text: String(body), at: event.timeStamp };
   controller.abort();
   const own = new AbortController();
   controller = own;
   results.replaceChildren();
   stopButton.hidden = badge.hidden = false;
   try {
-    await run(own.signal);
-  } catch (error) {
-    if (!own.signal.aborted) show({ error: error instanceof Error ? error.message : String(error) }, null);
+    await run(body, own.signal);
+  } catch {
+    if (!own.signal.aborted) show({ error: DISCONNECTED }, null);
   }
   if (controller === own) stopButton.hidden = badge.hidden = true;
 });
 form.addEventListener("keydown", (event) => {
-  if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) form.requestSubmit();
+  if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat) form.requestSubmit();
   if (event.key === "Escape") controller.abort();
 });
 stopButton.addEventListener("click", () => controller.abort());

@@ -12,7 +12,7 @@ use super::connector_fields::{Config, fields};
 use super::connectors::{call, items, path, short, standalone_warning, text};
 use crate::context::Cx;
 use crate::problem::Problem;
-use crate::view::form::hidden;
+use crate::view::form::{hidden, nonce};
 use crate::view::layout::{Reply, View};
 use crate::view::widgets::warning;
 
@@ -51,6 +51,11 @@ fn to_text(config: &Config) -> String {
 fn to_config(json: &Json) -> Result<Config, Problem> {
     let settings = json["config"].as_object().or(json.as_object());
     let settings = settings.ok_or_else(|| Problem::invalid("The configuration must be a JSON object."))?;
+    if let Some((outer, inner)) = json.get("name").zip(settings.get("name"))
+        && outer != inner
+    {
+        return Err(Problem::invalid(format!("The connector is named both {outer} and {inner}. Remove one name.")));
+    }
     let all = json.as_object().and_then(|outer| outer.get_key_value("name")).into_iter().chain(settings);
     let config = all.filter(|(_, value)| !value.is_null()).map(|(name, value)| match value {
         Json::String(value) => Ok((name.clone(), value.clone())),
@@ -92,7 +97,7 @@ pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
         _ => None,
     };
     let findings = html! {
-        @if problem.is_none() { p.notice.ok role="status" { "The configuration is valid. It has not been saved." } }
+        @if problem.is_none() { p.notice.ok.derived role="status" { "The configuration is valid. It has not been saved." } }
         @for note in items(&report["notes"]) { (warning(text(note))) }
     };
     let view = match cx.form.has("fields") {
@@ -133,6 +138,7 @@ fn page(cx: &Cx, content: Html, (other_view, label): (&str, &str)) -> View {
     let body = html! {
         (standalone_warning(cx))
         form.stack method="post" autocomplete="off" {
+            (nonce(cx))
             (content)
             div.card.footer.sticky {
                 button name="do" value="validate" { "Validate" }

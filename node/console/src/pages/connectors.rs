@@ -12,7 +12,7 @@ use crate::connect::change_of;
 use crate::context::Cx;
 use crate::params::{named, url};
 use crate::problem::Problem;
-use crate::view::form::deletion;
+use crate::view::form::{deletion, nonce};
 use crate::view::layout::{Reply, View};
 use crate::view::listing::{Listing, filter, filter_form};
 use crate::view::widgets::{card, link, live, stat, state, warning};
@@ -104,7 +104,12 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
         html! {
             tr {
                 td { (link("/connector", name)) }
-                td { (state(text(&status["connector"]["state"]))) }
+                td {
+                    (state(text(&status["connector"]["state"])))
+                    @if let Some(progress) = items(&status["tasks"]).iter().find_map(|it| it["progress"].as_str()) {
+                        p.muted { (escape(progress)) }
+                    }
+                }
                 td.nowrap {
                     (tasks_in(status, "RUNNING")) " of " (items(&status["tasks"]).len()) " running "
                     @if failures(status) > 0 { span.badge.state.error { (failures(status)) " failed" } }
@@ -155,11 +160,12 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         (live(html! { (current) (card("Settings", settings)) }))
         @if cx.can_write() {
             (standalone_warning(cx))
-            (deletion("connector", name, "This stops its tasks. Its topics and offsets are kept."))
+            (deletion(cx, "connector", name, "This stops its tasks. Its topics and offsets are kept."))
         }
     };
     let actions = html! {
         form.actions method="post" {
+            (nonce(cx))
             @for label in ["Pause", "Resume", "Stop", "Restart"] {
                 button name="do" value=(label.to_lowercase()) { (label) }
             }
@@ -179,6 +185,7 @@ fn overview(cx: &Cx, status: &Json) -> Html {
             @let id = task["id"].as_u64().unwrap_or_default();
             div.task.body.stack {
                 form.caption method="post" {
+                    (nonce(cx))
                     strong { "Task " (id) }
                     (state(text(&task["state"])))
                     span.muted { (escape(text(&task["worker_id"]))) }

@@ -17,7 +17,6 @@ use crate::record_json::to_json;
 use crate::records::search::{Search, partitions, read_one};
 use crate::records::window::Decoder;
 use crate::sessions::Session;
-use crate::view::layout::Reply;
 
 const CHUNK_RECORDS: usize = 1_000;
 const CONTENT_TYPE: &str = "application/octet-stream";
@@ -27,12 +26,12 @@ fn attachment(file_name: &str) -> Response {
     Response::new(StatusCode::OK).header("content-disposition", &disposition)
 }
 
-pub(crate) async fn part(cx: &Cx) -> Result<Reply, Problem> {
+pub(crate) async fn part(cx: &Cx) -> Result<Response, Problem> {
     let record = read_one(&mut cx.client().await?, &cx.query).await?;
     let (part, data) = if cx.query.text("part") == "key" { ("key", record.key) } else { ("value", record.value) };
     let data = data.ok_or_else(|| Problem::not_found(format!("The {part} of this message is null.")))?;
     let file_name = format!("{}-{}-{}-{part}.bin", record.topic, record.partition, record.offset.0);
-    Ok(Reply::Download(attachment(&file_name).body(CONTENT_TYPE, data)))
+    Ok(attachment(&file_name).body(CONTENT_TYPE, data))
 }
 
 /// A search over any number of partitions, as a series of scans.
@@ -62,10 +61,11 @@ impl Export {
 }
 
 /// Streams all matches. An error after the first chunk breaks off the response, so the download fails visibly.
-pub(crate) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
+pub(crate) async fn messages(cx: &Cx) -> Result<Response, Problem> {
     let partitions = partitions(&cx.query)?;
     // Producing the records again must keep their order, although a page shows the newest first.
-    let query = if cx.query.has("from") { cx.query.clone() } else { cx.query.with("from", "oldest") };
+    let from = if let "" | "newest" = cx.query.text("from") { "oldest" } else { cx.query.text("from") };
+    let query = cx.query.with("from", from).with("live", "");
     let search = Search::new(&query, partitions.clone(), Decoder::of(cx))?;
     let mut export = Export { session: Rc::clone(&cx.session), decoder: Decoder::of(cx), query, partitions, search };
     let mut next = export.next().await?.map(Ok);
@@ -80,5 +80,5 @@ pub(crate) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
             next = export.next().await.map_err(|problem| io::Error::other(problem.message)).transpose();
         }
     });
-    Ok(Reply::Download(attachment(&format!("{}.jsonl", cx.name()?)).stream(CONTENT_TYPE, chunks)))
+    Ok(attachment(&format!("{}.jsonl", cx.name()?)).stream(CONTENT_TYPE, chunks))
 }

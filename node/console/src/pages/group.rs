@@ -11,7 +11,7 @@ use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 use crate::activity::group_sample;
 use crate::context::Cx;
 use crate::history::Subject;
-use crate::kafka::{ByPartition, GroupProgress};
+use crate::kafka::{ByPartition, GroupProgress, Watermarks};
 use crate::params::named;
 use crate::problem::Problem;
 use crate::view::chart::{chart, latest};
@@ -34,9 +34,9 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     // The broker does not validate the assignment, which the group's leader wrote.
     owners.retain(|(topic, _), _| (1..=TOPIC_NAME_BYTES_MAX).contains(&topic.len()));
     let topics = client.locate(&owners).await?;
-    let (starts, ends) = client.watermarks(&topics).await;
+    let logs = client.watermarks(&topics).await;
     let subject = Subject::Group(name.to_owned(), group_type);
-    let sample = group_sample(&progress, &ends);
+    let sample = group_sample(&progress, &logs);
     history.view(&subject, sample);
     let rates = history.rates(&subject);
     // The lag of a partition without a committed offset is unknown.
@@ -49,7 +49,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     };
     let current = html! {
         (optional_warning(client.unreachable().as_deref()))
-        (optional_warning(outside_the_log(committed, &starts, &ends).as_deref()))
+        (optional_warning(outside_the_log(committed, &logs).as_deref()))
         dl.stats {
             (stat("State", widgets::state(&state)))
             (stat("Type", group_type.name()))
@@ -60,17 +60,17 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
             (stat("Coordinator", format!("Broker {coordinator}")))
         }
         div.columns { (chart("Lag", &history.lags(&subject))) (chart("Messages committed per second", &rates)) }
-        (offsets(cx, &owners, &progress, &ends, group_type)?)
+        (offsets(cx, &owners, &progress, &logs, group_type)?)
         (member_table(cx, &members)?)
         @if let Some(configs) = configs { (config_table(cx, &configs, group_type)?) }
     };
     let consequence = "This deletes its committed offsets. The group must have no members.";
-    let body = html! { (live(current)) @if cx.can_write() { (deletion("group", name, consequence)) } };
+    let body = html! { (live(current)) @if cx.can_write() { (deletion(cx, "group", name, consequence)) } };
     Ok(View::new(name, body).with_actions(html! { a.button href=(named("/group/reset", name)) { "Reset offsets" } }))
 }
 
-/// Names the partitions whose lag is not what the group will read.
-fn outside_the_log(committed: &ByPartition<i64>, starts: &ByPartition<i64>, ends: &ByPartition<i64>) -> Option<String> {
+/// Names the partitions in which the group cannot continue from its offset.
+fn outside_the_log(committed: &ByPartition<i64>, Watermarks { starts, ends }: &Watermarks) -> Option<String> {
     let is_outside =
         |key, offset| starts.get(key).is_some_and(|it| offset < it) || ends.get(key).is_some_and(|it| offset > it);
     let outside: Vec<_> =
@@ -85,11 +85,11 @@ fn offsets(
     cx: &Cx,
     owners: &ByPartition<Vec<&GroupMember>>,
     progress: &GroupProgress,
-    ends: &ByPartition<i64>,
+    logs: &Watermarks,
     group_type: GroupType,
 ) -> Result<Html, Problem> {
     let is_share = group_type == GroupType::Share;
-    let mut all: Vec<_> = owners.iter().map(|(key, owner)| (progress.lag(key, ends), key, owner)).collect();
+    let mut all: Vec<_> = owners.iter().map(|(key, owner)| (progress.lag(key, logs), key, owner)).collect();
     all.sort_by_key(|(lag, ..)| Reverse(*lag));
     let largest = all.first().and_then(|(lag, ..)| *lag).unwrap_or(0).max(1);
     let [offset, readers] = if is_share { ["#Start offset", "#Consumers"] } else { ["#Committed offset", "Consumer"] };
@@ -98,7 +98,7 @@ fn offsets(
         .column("#Partition", |(_, key, _)| key.1)
         .column("#Lag", |(lag, ..)| *lag)
         .column(offset, |(_, key, _)| progress.offsets.get(*key).copied())
-        .column("#End offset", |(_, key, _)| ends.get(*key).copied());
+        .column("#End offset", |(_, key, _)| logs.ends.get(*key).copied());
     let listing = match is_share {
         true => listing.column(readers, |(.., owner)| owner.len()),
         false => listing.column(readers, |(.., owner)| owner.last().map(|member| consumer_name(member).to_owned())),
@@ -115,7 +115,9 @@ fn offsets(
                     }
                 }
                 td.number { (or_dash(progress.offsets.get(key))) }
-                td.number { @match ends.get(key) { Some(end) => (end), None => span.badge.error { "unavailable" } } }
+                td.number {
+                    @match logs.ends.get(key) { Some(end) => (end), None => span.badge.error { "unavailable" } }
+                }
                 @if is_share {
                     td.number { (count(owner.len())) }
                 } @else {

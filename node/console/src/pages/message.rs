@@ -10,10 +10,10 @@ use crate::context::Cx;
 use crate::params::{Params, url};
 use crate::problem::Problem;
 use crate::records::decode::{Decoded, FORMATS, Kind};
-use crate::records::search::read_one;
+use crate::records::search::{UNCOMMITTED, read_one};
 use crate::records::window::Decoder;
 use crate::schemas::Decoding;
-use crate::view::form::input;
+use crate::view::form::{input, nonce};
 use crate::view::format::{bytes, count, time};
 use crate::view::json::highlight;
 use crate::view::layout::{Reply, View};
@@ -23,14 +23,13 @@ const SHOWN_BYTES_MAX: usize = 64 * 1024;
 const HEADERS_MAX: usize = 200;
 const HEADER_BYTES_MAX: usize = 4 * 1024;
 
-pub(super) fn record_url(record: &Consumed, format: &str) -> String {
+/// Returns the URL of a record, which keeps the way in which `query` reads and decodes it.
+pub(super) fn record_url(record: &Consumed, query: &Params) -> String {
     let [id, partition, offset] =
         [record.topic_id.to_string(), record.partition.to_string(), record.offset.0.to_string()];
+    let [format, level] = ["format", UNCOMMITTED].map(|name| (name, query.text(name)));
     let name = record.topic.as_str();
-    url(
-        "/topic/message",
-        &[("name", name), ("partition", &partition), ("offset", &offset), ("id", &id), ("format", format)],
-    )
+    url("/topic/message", &[("name", name), ("partition", &partition), ("offset", &offset), ("id", &id), format, level])
 }
 
 /// Decodes the key and the value, unless the page asks for bytes.
@@ -83,7 +82,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
                 (part(query, "Value", record.value.as_deref(), &value))
                 @if !record.headers.is_empty() { (headers(&record)) }
                 p.permalink {
-                    a href=(record_url(&record, format)) { @if cx.can_write() { "Open or resend" } @else { "Open" } }
+                    a href=(record_url(&record, query)) { @if cx.can_write() { "Open or resend" } @else { "Open" } }
                 }
             }
         }
@@ -144,7 +143,8 @@ fn headers(record: &Consumed) -> Html {
 
 fn resend_form(cx: &Cx, record: &Consumed) -> Html {
     let form = html! {
-        form.body.stack method="post" action=(record_url(record, "")) {
+        form.body.stack method="post" action=(record_url(record, &cx.query)) {
+            (nonce(cx))
             p.muted { "Writes a new message with exactly the same key, value and headers." }
             div.row.short {
                 (input(&cx.form, "To topic", "topic", &record.topic))

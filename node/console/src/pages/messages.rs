@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use maud::{Html, html};
-use tidelog_client::Consumed;
 use tidelog_client::scan::PARTITIONS_MAX;
+use tidelog_client::{Consumed, IsolationLevel, OffsetSpec};
 use tidelog_service::http::StatusCode;
 
 use super::message::{decode, preview, record_url};
@@ -16,11 +16,11 @@ use crate::params::Params;
 use crate::problem::Problem;
 use crate::records::decode::FORMATS;
 use crate::records::filter::MODES;
-use crate::records::search::{STARTS, Search, partitions};
+use crate::records::search::{STARTS, Search, UNCOMMITTED, partitions};
 use crate::records::window::Decoder;
 use crate::schemas::Decoding;
 use crate::view::form::{checkbox, hidden, input, select};
-use crate::view::format::{bytes, count, or_dash, time};
+use crate::view::format::{bytes, count, list, or_dash, time};
 use crate::view::layout::View;
 use crate::view::listing::PAGE_ROWS;
 use crate::view::widgets::{table_head, warning};
@@ -40,11 +40,9 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
 
 fn toolbar(query: &Params) -> Html {
     html! {
-        form.toolbar role="search" {
+        form #search .toolbar role="search" {
             (hidden("name", query.text("name")))
-            @if query.has("live") {
-                (hidden("live", "1"))
-            } @else {
+            @if !query.has("live") {
                 (select(query, "Start from", "from", &STARTS))
                 (input(query, "Offset", "offset", ""))
                 (input(query, "Time (UTC)", "time", "2026-03-01 12:00"))
@@ -53,15 +51,28 @@ fn toolbar(query: &Params) -> Html {
             (select(query, "Decode as", "format", &FORMATS))
             (select(query, "Match", "match", &MODES))
             (input(query, "Search", "q", "Text, regex or path = value"))
-            (checkbox(query, "Committed only", "committed"))
-            button.primary { "Apply" }
+            (checkbox(query, "Read uncommitted", UNCOMMITTED))
+            button.primary name=[query.has("live").then_some("live")] value="1" { "Apply" }
         }
     }
 }
 
-/// Returns the URL of the same search from its start, with one parameter changed.
-fn restart(query: &Params, path: &str, change: (&str, &str)) -> String {
-    query.url(path, &[("cursor", ""), ("after", ""), ("scanned", ""), ("skipped", ""), change])
+/// Returns the URL of the same search from its start, in other partitions.
+fn restart(query: &Params, partitions: &str) -> String {
+    query.url("/topic", &[("cursor", ""), ("after", ""), ("scanned", ""), ("skipped", ""), ("partition", partitions)])
+}
+
+/// Returns those of the first selected partitions in which an open transaction hides the newest messages.
+async fn held_back(cx: &Cx, selected: Range<i32>) -> Result<Vec<i32>, Problem> {
+    let mut client = cx.client().await?;
+    let read = selected.start..selected.end.min(selected.start.saturating_add(PARTITIONS_MAX));
+    let mut topics = [client.topic(cx.name()?, "").await?];
+    topics[0].partitions.retain(|it| read.contains(&it.partition));
+    // The ends come first, so that a message that arrives in between does not count.
+    let ends = client.watermarks(&topics).await.ends;
+    let stable = client.offsets_at(&topics, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await;
+    let behind = stable.iter().filter(|(key, offset)| ends.get(*key).is_some_and(|end| *offset < end));
+    Ok(behind.map(|(key, _)| key.1).collect())
 }
 
 async fn results(cx: &Cx) -> Result<Html, Problem> {
@@ -70,8 +81,13 @@ async fn results(cx: &Cx) -> Result<Html, Problem> {
     let records = search.next(&mut cx.client().await?, if query.has("after") { TAIL_ROWS } else { PAGE_ROWS }).await?;
     let (rows, outage) = rows(cx, &records).await;
     let total = search.require_partition(query, selected.start)?;
-    let is_partial =
-        search.scan.failures().next().is_some() || selected.end.min(total) - selected.start > PARTITIONS_MAX;
+    let has_failed = search.scan.failures().next().is_some();
+    let is_partial = has_failed || selected.end.min(total) - selected.start > PARTITIONS_MAX;
+    let is_continued = query.has("cursor") || query.has("after");
+    let mut hidden_in = Vec::new();
+    if !has_failed && !is_continued && !query.has(UNCOMMITTED) {
+        hidden_in = held_back(cx, selected.clone()).await?;
+    }
     let (progress, next) =
         if is_live { tail_progress(query, &search)? } else { page_progress(query, &search, is_partial)? };
     let empty = match (is_live, search.is_complete) {
@@ -82,6 +98,12 @@ async fn results(cx: &Cx) -> Result<Html, Problem> {
     };
     Ok(html! {
         (partition_limit(query, selected.start..selected.end.min(total), total))
+        @if !hidden_in.is_empty() {
+            p.muted {
+                "An " a href="/transactions" { "open transaction" } " holds back the newest messages of partition"
+                @if hidden_in.len() > 1 { "s" } " " (list(&hidden_in)) "."
+            }
+        }
         div #unreadable {
             @for it in search.require_all_partitions().err().iter().chain(&outage) { (warning(&it.message)) }
         }
@@ -90,10 +112,11 @@ async fn results(cx: &Cx) -> Result<Html, Problem> {
                 @if is_live { span #tailing .badge.state.ok hidden { "Live" } }
                 span #progress .muted { (progress) }
                 button #stop type="button" hidden { @if is_live { "Pause" } @else { "Stop search" } }
-                a #tail .button href=(restart(query, "/topic", ("live", if is_live { "" } else { "1" }))) {
+                // These submit the toolbar, so they use a search that has been typed but not applied.
+                button #tail form="search" name=[(!is_live).then_some("live")] value="1" {
                     @if is_live { "End tail" } @else { "Live tail" }
                 }
-                a.button href=(restart(query, "/topic/export", ("live", ""))) { "Export" }
+                button form="search" formaction="/topic/export" { "Export" }
             }
             table.messages {
                 (table_head(&["#Offset", "#Partition", "Time (UTC)", "Key", "Value", "#Size"]))
@@ -119,9 +142,8 @@ fn page_progress(query: &Params, search: &Search, is_partial: bool) -> Result<(S
         done = format!("{done} ({} not JSON, so without fields)", count(skipped));
     }
     if search.is_complete {
-        let limit = if query.has("committed") { " before the last stable offset" } else { "" };
         let scope = if is_partial { " in the partitions that were read" } else { "" };
-        return Ok((format!("{done}, none left{limit}{scope}"), None));
+        return Ok((format!("{done}, none left{scope}"), None));
     }
     let [cursor, scanned, skipped] = [search.scan.cursor().to_string(), scanned.to_string(), skipped.to_string()];
     let next = query.url("/topic", &[("cursor", &cursor), ("scanned", &scanned), ("skipped", &skipped)]);
@@ -146,7 +168,7 @@ fn partition_limit(query: &Params, selected: Range<i32>, total: i32) -> Html {
         @if !rest.is_empty() {
             p.notice.warn {
                 "This page reads partitions " (selected.start) " to " (rest.start - 1) " of " (count(total)) ". "
-                a href=(restart(query, "/topic", ("partition", &format!("{}-{}", rest.start, rest.end - 1)))) {
+                a href=(restart(query, &format!("{}-{}", rest.start, rest.end - 1))) {
                     "Read the next partitions"
                 }
             }
@@ -160,7 +182,7 @@ async fn rows(cx: &Cx, records: &[Consumed]) -> (Html, Option<Problem>) {
     let mut outage = None;
     for record in records {
         let decodings = decode(cx, record).await;
-        rows.push(row(record, &decodings, cx.query.text("format")));
+        rows.push(row(record, &decodings, &cx.query));
         for decoding in decodings {
             if let Decoding::Unavailable(problem) = decoding {
                 outage = Some(problem);
@@ -170,10 +192,11 @@ async fn rows(cx: &Cx, records: &[Consumed]) -> (Html, Option<Problem>) {
     (html! { @for row in rows { (row) } }, outage)
 }
 
-fn row(record: &Consumed, [key, value]: &[Decoding; 2], format: &str) -> Html {
+fn row(record: &Consumed, [key, value]: &[Decoding; 2], query: &Params) -> Html {
+    let format = query.text("format");
     html! {
         tr.message {
-            td.number { a href=(record_url(record, format)) { (record.offset.0) } }
+            td.number { a href=(record_url(record, query)) { (record.offset.0) } }
             td.number.partition { (record.partition) }
             td.time { (time(record.timestamp)) }
             td.mono.key { (preview(record.key.as_deref(), key, format, PREVIEW_BYTES)) }

@@ -23,4 +23,5 @@ pub(super) mod topics;
 pub(super) mod transactions;
 
 mod connector_fields;
+mod consent;
 mod topic_deletion;

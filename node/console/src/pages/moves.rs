@@ -7,7 +7,7 @@ use tidelog_protocol::kafka::ErrorCode;
 
 use crate::context::Cx;
 use crate::problem::Problem;
-use crate::view::form::hidden;
+use crate::view::form::{hidden, nonce};
 use crate::view::format::{bytes, list, or_dash};
 use crate::view::layout::Reply;
 use crate::view::listing::Listing;
@@ -54,6 +54,7 @@ fn row(cx: &Cx, running: &PartitionMove) -> Html {
             td {
                 @if cx.can_write() {
                     form method="post" action="/" {
+                        (nonce(cx))
                         (hidden("topic", &running.topic))
                         (hidden("partition", &running.partition.to_string()))
                         button { "Cancel" }

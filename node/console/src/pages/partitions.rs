@@ -4,15 +4,17 @@ use std::slice::from_ref;
 
 use maud::{Html, html};
 use tidelog_client::{Operation, Partition, Topic};
+use tidelog_service::losses::TopicChange;
 
+use super::consent;
 use crate::activity::topic_sample;
 use crate::context::Cx;
 use crate::history::Subject;
-use crate::kafka::{ByPartition, tier_sizes, total};
+use crate::kafka::{ByPartition, Watermarks, tier_sizes, total};
 use crate::params::url;
 use crate::problem::Problem;
 use crate::view::chart::{chart, latest};
-use crate::view::form::{hidden, input};
+use crate::view::form::{hidden, input, nonce};
 use crate::view::format::{bytes, count, list, or_dash};
 use crate::view::layout::{Reply, View};
 use crate::view::listing::Listing;
@@ -22,7 +24,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
     let mut topic = client.topic(name, "").await?;
     client.hide_new_replicas(std::slice::from_mut(&mut topic)).await;
-    let (starts, ends) = client.watermarks(from_ref(&topic)).await;
+    let Watermarks { starts, ends } = client.watermarks(from_ref(&topic)).await;
     let sizes = client.sizes(from_ref(&topic)).await;
     let tiers = client.tiers(from_ref(&topic)).await;
     let is_tiered = !tiers.is_empty();
@@ -84,6 +86,7 @@ fn form(cx: &Cx, topic: &Topic) -> Html {
     let form = html! {
         form.body.stack method="post" {
             p.muted { "Partitions cannot be removed. Adding some changes the partition that each key is written to." }
+            (nonce(cx))
             (hidden("id", &topic.id.to_string()))
             div.row.short { (input(&cx.form, "New total", "partitions", "")) button { "Add partitions" } }
         }
@@ -92,7 +95,12 @@ fn form(cx: &Cx, topic: &Topic) -> Html {
 }
 
 pub(crate) async fn add(cx: &Cx) -> Result<Reply, Problem> {
-    let (name, partitions, mut client) = (cx.name()?, cx.form.required_number("partitions")?, cx.client().await?);
+    let name = cx.name()?;
+    let partitions = cx.form.required_number("partitions")?;
+    if let Some(question) = consent::ask(cx, TopicChange::AddPartitions).await? {
+        return Ok(question.into());
+    }
+    let mut client = cx.client().await?;
     client.topic(name, cx.form.text("id")).await?;
     client.write(Operation::CreatePartitions { name: name.to_owned(), partitions }).await?;
     client.await_leaders(name, partitions as usize).await;

@@ -14,7 +14,8 @@ use crate::context::Cx;
 use crate::kafka::Client;
 use crate::params::{Params, url};
 use crate::problem::Problem;
-use crate::view::form::{checkbox, input, select, textarea};
+use crate::records::search::UNCOMMITTED;
+use crate::view::form::{checkbox, input, nonce, select, textarea};
 use crate::view::layout::{Reply, View};
 
 const ENCODINGS: [(&str, &str); 2] = [("", "Text"), ("base64", "Base64")];
@@ -27,6 +28,7 @@ pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
     let encodings: &[_] = if has_registry { &WITH_SCHEMA } else { &ENCODINGS };
     let body = html! {
         form.card.body.stack.narrow method="post" {
+            (nonce(cx))
             div.row.encoded { (input(form, "Key", "key", "No key")) (select(form, "Key as", "key-as", encodings)) }
             @if has_registry { (schema_fields(form, name, Part::Key, "Key")) }
             div.row.encoded {
@@ -79,7 +81,8 @@ fn encode(form: &Params, field: &str, text: &str) -> Result<Bytes, Problem> {
         return Ok(text.to_owned().into());
     }
     let decoded = STANDARD_NO_PAD.decode(text.split_whitespace().collect::<String>().trim_end_matches('='));
-    decoded.map(Bytes::from).map_err(|error| Problem::invalid(format!("Invalid base64 in the {field}: {error}")))
+    let invalid = |_| Problem::invalid(format!("Invalid base64 in the {field}. Correct it, or choose Text."));
+    decoded.map(Bytes::from).map_err(invalid)
 }
 
 pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
@@ -124,6 +127,8 @@ pub(super) async fn send(
         return Ok(Reply::done("produced", "/topic", name));
     };
     let (partition, offset) = (partition.to_string(), offset.0.to_string());
-    let query = [("name", name), ("partition", &partition), ("offset", &offset), ("done", "produced")];
+    // The message may follow an open transaction.
+    let query =
+        [("name", name), ("partition", &partition), ("offset", &offset), (UNCOMMITTED, "on"), ("done", "produced")];
     Ok(Reply::Redirect(url("/topic/message", &query)))
 }

@@ -1,25 +1,30 @@
 //! Resets the offsets of a group in two steps. The preview has a field for each partition, and the second step commits
-//! exactly the offsets in those fields.
+//! exactly the offsets in those fields. If the selection or the group's offsets have changed since the preview, the
+//! second step shows a new one instead.
 
 use std::ops::RangeInclusive;
 
 use maud::{Html, html};
-use tidelog_client::{GroupDescription, GroupOperation, GroupType, Operation, Topic, call};
+use tidelog_client::{GroupDescription, GroupOperation, GroupType, IsolationLevel, OffsetSpec, Operation, Topic, call};
 use tidelog_protocol::id::Offset;
 use tidelog_service::availability::Unavailable;
+use tidelog_service::http::StatusCode;
 
 use crate::context::Cx;
-use crate::kafka::{ByPartition, Client};
-use crate::params::named;
+use crate::kafka::{ByPartition, Client, Watermarks};
+use crate::params::{fingerprint, named};
 use crate::problem::Problem;
 use crate::records::search::partitions;
-use crate::view::form::{input, select};
+use crate::view::form::{hidden, input, nonce, select};
 use crate::view::format::{count, list, or_dash};
 use crate::view::layout::{Reply, View};
 use crate::view::widgets::table;
 
 const TARGETS: [(&str, &str); 5] =
     [("earliest", "Earliest"), ("latest", "Latest"), ("offset", "Offset"), ("time", "Time"), ("shift", "Shift by")];
+
+/// The fields that a preview is computed from.
+const SELECTION: [&str; 6] = ["topic", "partition", "to", "offset", "time", "shift"];
 
 /// The offsets that a group may commit in each partition.
 type Ranges = ByPartition<RangeInclusive<i64>>;
@@ -30,16 +35,19 @@ pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
 
 fn page(cx: &Cx, preview: Html) -> Result<View, Problem> {
     let body = html! {
-        form.toolbar method="post" {
-            (input(&cx.form, "Topic", "topic", "All"))
-            (input(&cx.form, "Partitions", "partition", "All"))
-            (select(&cx.form, "Reset to", "to", &TARGETS))
-            (input(&cx.form, "Offset", "offset", ""))
-            (input(&cx.form, "Time (UTC)", "time", "2026-03-01 12:00"))
-            (input(&cx.form, "Messages", "shift", "-100"))
-            button { "Preview" }
+        form.stack method="post" {
+            (nonce(cx))
+            div.toolbar {
+                (input(&cx.form, "Topic", "topic", "All"))
+                (input(&cx.form, "Partitions", "partition", "All"))
+                (select(&cx.form, "Reset to", "to", &TARGETS))
+                (input(&cx.form, "Offset", "offset", ""))
+                (input(&cx.form, "Time (UTC)", "time", "2026-03-01 12:00"))
+                (input(&cx.form, "Messages", "shift", "-100"))
+                button formnovalidate { "Preview" }
+            }
+            (preview)
         }
-        (preview)
     };
     Ok(View::new(&format!("Reset offsets of {}", cx.name()?), body))
 }
@@ -54,9 +62,12 @@ pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
         return Err(Problem::invalid(message));
     }
     let committed = client.progress(&[(name, group_type)]).await.remove(0)?.offsets;
-    if cx.form.text("do") != "commit" {
+    let basis = fingerprint((SELECTION.map(|field| cx.form.text(field)), &committed));
+    let commits = cx.form.text("do") == "commit";
+    if !commits || cx.form.text("basis") != basis {
         let (planned, ranges) = plan(cx, &mut client, &committed).await?;
-        return Ok(page(cx, preview(name, &planned, &committed, &ranges))?.into());
+        let view = page(cx, preview(name, &basis, &planned, &committed, &ranges))?;
+        return Ok(if commits { view.with_problem(outdated()) } else { view }.into());
     }
     let planned = submitted(cx)?;
     let topics = client.locate(&planned).await?;
@@ -77,7 +88,12 @@ pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
             Err(problem) => problem,
         }
     };
-    Ok(page(cx, preview(name, &planned, &committed, &ranges))?.with_problem(problem).into())
+    Ok(page(cx, preview(name, &basis, &planned, &committed, &ranges))?.with_problem(problem).into())
+}
+
+fn outdated() -> Problem {
+    let message = "The selection or the group's offsets have changed since the preview. Check this new one.";
+    Problem::new(StatusCode::CONFLICT, "Nothing was committed", message)
 }
 
 /// Reads the fields of the preview, whose names are `new.PARTITION.TOPIC`.
@@ -95,7 +111,7 @@ async fn ranges<T>(client: &mut Client<'_>, topics: &[Topic], wanted: &ByPartiti
     if wanted.is_empty() {
         return Err(Problem::invalid("No partition is selected. Check the topic and the partitions."));
     }
-    let (starts, ends) = client.watermarks(topics).await;
+    let Watermarks { starts, ends } = client.watermarks(topics).await;
     let offset = |offsets, key| found(client, topics, offsets, key);
     wanted.keys().map(|key| Ok((key.clone(), offset(&starts, key)?..=offset(&ends, key)?))).collect()
 }
@@ -130,7 +146,10 @@ async fn plan(
     let topics = client.locate(&planned).await?;
     let ranges = ranges(client, &topics, &planned).await?;
     let by_time = match form.text("to") {
-        "time" => client.offsets_at(&topics, form.time("time")?).await,
+        "time" => {
+            let at = OffsetSpec::Timestamp(form.time("time")?);
+            client.offsets_at(&topics, at, IsolationLevel::ReadUncommitted).await
+        }
         _ => ByPartition::new(),
     };
     for (offset, (key, range)) in planned.values_mut().zip(&ranges) {
@@ -150,7 +169,13 @@ async fn plan(
     Ok((planned, ranges))
 }
 
-fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>, ranges: &Ranges) -> Html {
+fn preview(
+    group: &str,
+    basis: &str,
+    planned: &ByPartition<i64>,
+    committed: &ByPartition<i64>,
+    ranges: &Ranges,
+) -> Html {
     let rows = html! {
         @for ((key, offset), range) in planned.iter().zip(ranges.values()) {
             @let (topic, partition) = key;
@@ -161,7 +186,7 @@ fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>
                     input.number name={ "new." (partition) "." (topic) } value=(offset) required pattern="[0-9]+"
                         size="12" aria-label={ "New offset of " (topic) "-" (partition) };
                 }
-                td.nowrap.effect {
+                td.nowrap.derived {
                     @match committed.get(key).map(|old| offset.saturating_sub(*old)) {
                         None => "first commit",
                         Some(0) => "no change",
@@ -174,7 +199,8 @@ fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>
         }
     };
     html! {
-        form.card method="post" {
+        div.card {
+            (hidden("basis", basis))
             (table(&["Partition", "#Committed", "#New offset", "Effect", "#Log"], rows, ""))
             div.footer.sticky {
                 span.muted { "This is a preview." }

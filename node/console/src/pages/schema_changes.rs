@@ -10,7 +10,7 @@ use crate::context::Cx;
 use crate::params::{Params, named, url};
 use crate::problem::Problem;
 use crate::schemas::{Change, Schemas};
-use crate::view::form::{input, select, textarea};
+use crate::view::form::{input, nonce, select, textarea};
 use crate::view::layout::{Reply, View};
 
 const FORMATS: [(&str, &str); 3] = [("AVRO", "Avro"), ("PROTOBUF", "Protobuf"), ("JSON", "JSON Schema")];
@@ -26,6 +26,7 @@ pub(crate) async fn form(cx: &Cx) -> Result<View, Problem> {
     let back = if subject.is_empty() { "/schemas".to_owned() } else { named("/schema", subject) };
     let body = html! {
         form.card.body.stack.narrow method="post" {
+            (nonce(cx))
             div.row {
                 (input(&values, "Subject", "subject", "TOPIC-value or TOPIC-key"))
                 (select(&values, "Format", "format", &FORMATS))

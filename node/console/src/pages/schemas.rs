@@ -65,7 +65,7 @@ fn deletion_form(cx: &Cx, subject: &str, version: i64) -> Html {
         // The page's own URL may name another subject with the same id.
         action: Some(url("/schema", &[("name", subject), ("version", &version)])),
     };
-    form.render(html! { div.row.short { (select(&cx.form, "Versions to delete", "versions", &scopes)) } })
+    form.render(cx, html! { div.row.short { (select(&cx.form, "Versions to delete", "versions", &scopes)) } })
 }
 
 /// A subject, and its latest version once that has been read.

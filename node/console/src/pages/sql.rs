@@ -20,7 +20,7 @@ use crate::context::Cx;
 use crate::host::run_blocking;
 use crate::params::{Params, url};
 use crate::problem::Problem;
-use crate::view::form::{select, textarea};
+use crate::view::form::{nonce, select, textarea};
 use crate::view::format::{bytes, count, or_dash};
 use crate::view::layout::{Reply, View};
 use crate::view::listing::Listing;
@@ -70,7 +70,7 @@ async fn page(cx: &Cx, values: &Params, results: Html) -> Result<View, Problem> 
     let sources = listed("streams").map(|it| ("stream", it)).chain(listed("tables").map(|it| ("table", it)));
     let sources = source_table(cx, sources.collect())?;
     let body = html! {
-        @if cx.can_write() { (editor(values)) }
+        @if cx.can_write() { (editor(cx, values)) }
         div #results .stack data-rows=(ROWS_MAX) { (results) }
         (live(html! {
             (card("Queries", queries))
@@ -80,11 +80,12 @@ async fn page(cx: &Cx, values: &Params, results: Html) -> Result<View, Problem> 
     Ok(View::new("SQL", body))
 }
 
-fn editor(values: &Params) -> Html {
+fn editor(cx: &Cx, values: &Params) -> Html {
     let starts = [("earliest", "From the start"), ("latest", "Only new records")];
     html! {
         script type="module" src="/assets/sql.js" {}
         form #editor .card.body.stack method="post" action="/sql" {
+            (nonce(cx))
             (textarea(values, "Statements", "sql", 7, "SHOW TOPICS;"))
             div.row.short {
                 (select(values, "New queries read streams", "start", &starts))
@@ -243,7 +244,7 @@ fn parts_of(block: Block) -> Vec<Part> {
 }
 
 /// Streams the results to the script, as one JSON object on each line.
-pub(crate) fn stream(cx: &Cx) -> Result<Reply, Problem> {
+pub(crate) fn stream(cx: &Cx) -> Result<Response, Problem> {
     let mut parts = start(cx)?;
     let (sender, chunks) = mpsc::channel::<io::Result<Bytes>>(QUEUED_PARTS);
     spawn_local(async move {
@@ -261,7 +262,7 @@ pub(crate) fn stream(cx: &Cx) -> Result<Reply, Problem> {
             }
         }
     });
-    Ok(Reply::Download(Response::new(StatusCode::OK).stream("application/x-ndjson", chunks)))
+    Ok(Response::new(StatusCode::OK).stream("application/x-ndjson", chunks))
 }
 
 /// Shows the results on a page, for a browser without the script.

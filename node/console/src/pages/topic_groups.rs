@@ -13,7 +13,7 @@ use tidelog_client::{GroupListing, GroupMember, call};
 use super::groups::{find, group_link};
 use crate::activity::{Budget, ends_measurement, read_progress};
 use crate::context::Cx;
-use crate::kafka::{ByPartition, Client, GroupProgress};
+use crate::kafka::{Client, GroupProgress, Watermarks};
 use crate::problem::Problem;
 use crate::view::format::{count, or_dash};
 use crate::view::layout::View;
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
         group: &'a GroupListing,
         progress: &GroupProgress,
         members: Option<&[GroupMember]>,
-        ends: &ByPartition<i64>,
+        logs: &Watermarks,
     ) -> Option<Self> {
         let assigned = members.unwrap_or_default().iter().flat_map(|member| &member.partitions);
         let partitions: BTreeSet<&(String, i32)> =
@@ -48,7 +48,7 @@ impl<'a> Reader<'a> {
         if partitions.is_empty() {
             return None;
         }
-        let lags: Vec<i64> = partitions.iter().filter_map(|key| progress.lag(key, ends)).collect();
+        let lags: Vec<i64> = partitions.iter().filter_map(|key| progress.lag(key, logs)).collect();
         let reads = |member: &&GroupMember| member.partitions.iter().any(|key| key.0 == topic);
         Some(Self {
             group,
@@ -68,12 +68,12 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let ids: Vec<_> = groups.iter().map(|(group, _)| (group.id.as_str(), group.group_type)).collect();
     let progress = read_progress(&mut client, &ids, Budget::ALL).await;
     let members = read_members(&mut client, &groups).await;
-    let (_, ends) = client.watermarks(from_ref(&topic)).await;
+    let logs = client.watermarks(from_ref(&topic)).await;
     let mut readers: Vec<Reader<'_>> = Vec::new();
     let mut unread: usize = 0;
     let no_progress = GroupProgress::default();
     for (((group, _), progress), members) in groups.iter().zip(&progress).zip(&members) {
-        let reader = Reader::new(name, group, progress.as_ref().unwrap_or(&no_progress), members.as_deref(), &ends);
+        let reader = Reader::new(name, group, progress.as_ref().unwrap_or(&no_progress), members.as_deref(), &logs);
         if reader.is_none() && (progress.is_none() || members.is_none()) {
             unread += 1;
         }

@@ -5,11 +5,13 @@ use tidelog_broker::controller::configs::{Support, definition};
 use tidelog_client::call::{self, TopicConfigs};
 use tidelog_client::{ConfigEntry, Operation};
 use tidelog_html::escape;
+use tidelog_service::losses::TopicChange;
+use tidelog_service::state_topics::{Owner, state_owner};
 
-use super::topic_deletion::{self, force_box, require_no_owner};
+use super::{consent, topic_deletion};
 use crate::context::Cx;
 use crate::problem::Problem;
-use crate::view::form::hidden;
+use crate::view::form::{hidden, nonce};
 use crate::view::format::with_unit;
 use crate::view::layout::{Reply, View};
 use crate::view::widgets::optional_warning;
@@ -27,10 +29,16 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         overrides.contains(&entry.name) || definition(&entry.name).is_none_or(|it| it.standing == Support::Effective)
     });
     let policy = entries.iter().find(|it| it.name == POLICY).and_then(|it| it.value.as_deref()).unwrap_or("delete");
-    let owner = topic_deletion::owner(cx, &mut client, name).await;
+    let owner = if cx.registry_topic() == Some(name) {
+        Some(Owner::Registry)
+    } else {
+        state_owner(client.driver(), name).await
+    };
+    let note = owner.map(|owner| format!("This topic holds the state of {owner}: {}.", owner.loss()));
     let body = html! {
-        (optional_warning(owner.map(topic_deletion::describe).as_deref()))
+        (optional_warning(note.as_deref()))
         form.card method="post" {
+            (nonce(cx))
             (hidden("id", &topic.id.to_string()))
             @for entry in main { (setting(cx, entry, overrides.contains(&entry.name))) }
             details {
@@ -40,12 +48,11 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
             @if cx.can_write() {
                 div.footer.sticky {
                     span.muted { "Empty fields use the default." }
-                    @if cx.form.get(&format!("new.{POLICY}")).is_some() { (force_box(owner)) }
                     button.primary { "Save changes" }
                 }
             }
         }
-        @if cx.can_write() { (topic_deletion::forms(&topic, owner, !policy.contains("delete"))) }
+        @if cx.can_write() { (topic_deletion::forms(cx, &topic, owner.is_some(), !policy.contains("delete"))) }
     };
     Ok(View::of_topic(name, body))
 }
@@ -53,6 +60,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
 fn setting(cx: &Cx, ConfigEntry { name, value, .. }: &ConfigEntry, is_overridden: bool) -> Html {
     let (value, new, old) = (value.as_deref().unwrap_or_default(), format!("new.{name}"), format!("old.{name}"));
     let (own, default) = if is_overridden { (value, "") } else { ("", value) };
+    let typed = cx.form.get(&new).unwrap_or(own);
     html! {
         div.setting {
             div {
@@ -62,32 +70,32 @@ fn setting(cx: &Cx, ConfigEntry { name, value, .. }: &ConfigEntry, is_overridden
             }
             div.control {
                 (hidden(&old, cx.form.get(&old).unwrap_or(own)))
-                input #(new) name=(new) value=(cx.form.get(&new).unwrap_or(own)) placeholder=(default)
-                    readonly[!cx.can_write()];
-                span.muted.unit { (with_unit(name, value).unwrap_or_default()) }
+                input #(new) name=(new) value=(typed) placeholder=(default) readonly[!cx.can_write()];
+                span.muted.unit.derived {
+                    (with_unit(name, if typed.is_empty() { default } else { typed }).unwrap_or_default())
+                }
             }
         }
     }
 }
 
 pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
-    let (name, mut client) = (cx.name()?, cx.client().await?);
-    let topic = client.topic(name, cx.form.required("id")?).await?;
+    let name = cx.name()?;
+    let topic = cx.client().await?.topic(name, cx.form.required("id")?).await?;
     match cx.form.text("do") {
-        "delete" => return topic_deletion::delete(cx, &mut client, &topic).await,
-        "empty" => return topic_deletion::empty(cx, &mut client, &topic).await,
+        "delete" => return topic_deletion::delete(cx, &topic).await,
+        "empty" => return topic_deletion::empty(cx, &topic).await,
         _ => {}
     }
     // Only the edited fields are sent, so that the form does not undo a change that was made since it was loaded.
     let edited = cx.form.with_prefix("new.").filter(|(config, value)| *value != cx.form.text(&format!("old.{config}")));
     let own = |value: &str| Some(value.trim().to_owned()).filter(|value| !value.is_empty());
     let configs: Vec<_> = edited.map(|(config, value)| (config.to_owned(), own(value))).collect();
-    // Retention would empty the topic.
-    if configs.iter().any(|(config, value)| config == POLICY && value.as_deref() != Some("compact")) {
-        require_no_owner(cx, &mut client, name).await?;
+    if let Some(question) = consent::ask(cx, TopicChange::Configs(&configs)).await? {
+        return Ok(question.into());
     }
     if !configs.is_empty() {
-        client.write(Operation::AlterTopic { name: name.to_owned(), configs }).await?;
+        cx.client().await?.write(Operation::AlterTopic { name: name.to_owned(), configs }).await?;
     }
     Ok(Reply::done("saved", "/topic/settings", name))
 }

@@ -9,10 +9,11 @@ use tidelog_service::state_topics::{Owner, ServiceTopics};
 use crate::activity::topic_sample;
 use crate::context::Cx;
 use crate::history::Subject;
-use crate::kafka::{ByPartition, Client, tier_sizes, total};
+use crate::kafka::{ByPartition, Client, Watermarks, tier_sizes, total};
+use crate::params::Params;
 use crate::problem::Problem;
 use crate::view::chart::{awaiting_rates, latest, sparkline};
-use crate::view::form::{input, select, textarea};
+use crate::view::form::{input, nonce, select, textarea};
 use crate::view::format::{bytes, count, decimal, or_dash};
 use crate::view::layout::{Reply, View};
 use crate::view::listing::{Listing, filter, filter_form, is_sorted_by};
@@ -41,7 +42,7 @@ struct Measured {
 
 impl Measured {
     async fn read(cx: &Cx, client: &mut Client<'_>, topics: &[Topic]) -> Self {
-        let (starts, ends) = client.watermarks(topics).await;
+        let Watermarks { starts, ends } = client.watermarks(topics).await;
         let mut rates = BTreeMap::new();
         if is_sorted_by(&cx.query, &[RATE]) {
             for topic in topics {
@@ -125,6 +126,7 @@ fn row(cx: &Cx, topic: &Topic, mark: Option<&str>, measured: &Measured) -> Html 
 pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
     let body = html! {
         form.card.body.stack.narrow method="post" {
+            (nonce(cx))
             (input(&cx.form, "Name", "name", ""))
             div.row {
                 (input(&cx.form, "Partitions", "partitions", "Broker default"))
@@ -138,18 +140,37 @@ pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
     Ok(View::new("Create topic", body))
 }
 
+/// Reads the chosen policy and the typed settings. It refuses two values for one config.
+fn configs(form: &Params) -> Result<Vec<(String, String)>, Problem> {
+    let mut configs = Vec::new();
+    if form.has("policy") {
+        configs.push(("cleanup.policy".to_owned(), form.text("policy").to_owned()));
+    }
+    for (line, number) in tidelog_text::content_lines(form.text("settings")) {
+        let Some((name, value)) = line.split_once('=').map(|(name, value)| (name.trim(), value.trim())) else {
+            return Err(Problem::invalid(format!("Line {number} of the settings is not NAME=VALUE.")));
+        };
+        match configs.iter().find(|(known, _)| known == name) {
+            None => configs.push((name.to_owned(), value.to_owned())),
+            Some((_, first)) if first == value => {}
+            Some((_, first)) => {
+                return Err(Problem::invalid(format!(
+                    "Line {number} of the settings sets {name} to {value}, but it is already set to {first}. Keep one \
+                     of the two."
+                )));
+            }
+        }
+    }
+    Ok(configs)
+}
+
 pub(crate) async fn create(cx: &Cx) -> Result<Reply, Problem> {
     let (form, name) = (&cx.form, cx.form.required("name")?.trim());
-    let configs = tidelog_text::content_lines(form.text("settings")).map(|(line, number)| {
-        let pair = line.split_once('=').map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned()));
-        pair.ok_or_else(|| Problem::invalid(format!("Line {number} of the settings is not NAME=VALUE.")))
-    });
-    let policy = form.has("policy").then(|| Ok(("cleanup.policy".to_owned(), form.text("policy").to_owned())));
     let operation = Operation::CreateTopic {
         name: name.to_owned(),
         partitions: form.number("partitions")?.unwrap_or(-1),
         replication_factor: form.number("replicas")?.unwrap_or(-1),
-        configs: configs.chain(policy).collect::<Result<_, _>>()?,
+        configs: configs(form)?,
     };
     let mut client = cx.client().await?;
     client.write(operation).await?;

@@ -10,14 +10,16 @@ use tidelog_protocol::kafka::ErrorCode;
 
 use super::filter::Filter;
 use super::window::Decoder;
-use crate::kafka::Client;
+use crate::kafka::{Client, Watermarks};
 use crate::params::Params;
-use crate::problem::Problem;
+use crate::problem::{Problem, describe};
 use crate::schemas::Decoding;
 
 /// The `from` parameter's values and their labels.
 pub(crate) const STARTS: [(&str, &str); 4] =
     [("", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time")];
+/// The parameter that also selects the records of aborted and open transactions.
+pub(crate) const UNCOMMITTED: &str = "uncommitted";
 /// One request sends no further fetch after this many bytes, or after its time limit.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 const TIME_MAX: Duration = Duration::from_secs(1);
@@ -50,6 +52,11 @@ pub(crate) fn partitions(query: &Params) -> Result<Range<i32>, Problem> {
     }
 }
 
+fn select(query: &Params, from: OffsetSpec) -> Result<Selection, Problem> {
+    let level = if query.has(UNCOMMITTED) { IsolationLevel::ReadUncommitted } else { IsolationLevel::ReadCommitted };
+    Ok(Selection { level, ..Selection::new(query.required("name")?, from) })
+}
+
 impl Search {
     pub(crate) fn new(query: &Params, partitions: Range<i32>, decoder: Option<Decoder>) -> Result<Self, Problem> {
         let from = match query.text("from") {
@@ -64,11 +71,8 @@ impl Search {
             let parse = |text| Cursor::parse(text).ok_or_else(|| query.invalid(name, "start the search again"));
             query.get(name).map(parse).transpose()
         };
-        let mut selection = Selection::new(query.required("name")?, from);
+        let mut selection = select(query, from)?;
         (selection.partitions, selection.resume, selection.after) = (partitions, cursor("cursor")?, cursor("after")?);
-        if query.has("committed") {
-            selection.level = IsolationLevel::ReadCommitted;
-        }
         let filter = Filter::parse(query.text("match"), query.text("q"))?;
         let decoder = if matches!(filter, Filter::All) { None } else { decoder };
         Ok(Self { decoder, ..Self::of(selection, filter) })
@@ -172,8 +176,9 @@ impl Search {
         }
         let others = Some(failures.count()).filter(|count| *count > 0).map(|count| format!(" and {count} more"));
         Err(Problem::unavailable(format!(
-            "Cannot read partition {partition}{}: {failure}.",
-            others.unwrap_or_default()
+            "Cannot read partition {partition}{}: {}.",
+            others.unwrap_or_default(),
+            describe(failure)
         )))
     }
 }
@@ -181,7 +186,7 @@ impl Search {
 /// Reads the record that the parameters `name`, `partition`, `offset` and optionally `id` identify.
 pub(crate) async fn read_one(client: &mut Client<'_>, query: &Params) -> Result<Consumed, Problem> {
     let (partition, offset) = (query.required_number::<i32>("partition")?, query.required_number("offset")?);
-    let mut selection = Selection::new(query.required("name")?, OffsetSpec::Offset(Offset(offset)));
+    let mut selection = select(query, OffsetSpec::Offset(Offset(offset)))?;
     // A topic id alone is a cursor without positions.
     (selection.partitions, selection.resume) =
         (partition..partition.saturating_add(1), Cursor::parse(query.text("id")));
@@ -193,11 +198,14 @@ pub(crate) async fn read_one(client: &mut Client<'_>, query: &Params) -> Result<
     }
     let key = (search.topic, partition);
     let topics = client.locate(&[(key.clone(), ())].into()).await?;
-    let (starts, ends) = client.watermarks(&topics).await;
+    let Watermarks { starts, ends } = client.watermarks(&topics).await;
     let cause = match starts.get(&key).zip(ends.get(&key)) {
         Some((start, _)) if offset < *start => format!(" The messages before offset {start} were deleted."),
         Some((_, end)) if offset >= *end => format!(" The partition ends before offset {end}."),
-        Some(_) => " Either compaction has removed it, or the offset belongs to a transaction marker.".to_owned(),
+        Some(_) if query.has(UNCOMMITTED) => {
+            " Either compaction has removed it, or the offset belongs to a transaction marker.".to_owned()
+        }
+        Some(_) => " Compaction may have removed it, or an aborted or open transaction may hide it.".to_owned(),
         None => String::new(),
     };
     Err(Problem::not_found(format!("Partition {partition} has no message at offset {offset}.{cause}")))

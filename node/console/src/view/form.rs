@@ -4,7 +4,10 @@ use maud::{Html, html};
 use tidelog_html::escape;
 
 use super::widgets::card;
+use crate::context::Cx;
 use crate::params::Params;
+
+pub(crate) const NONCE: &str = "nonce";
 
 fn field(label: &str, name: &str, control: Html) -> Html {
     html! { div.field data-field=(name) { label for=(name) { (label) } (control) } }
@@ -43,6 +46,11 @@ pub(crate) fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
+/// Every form that is posted needs this field, so that a second click does not repeat it.
+pub(crate) fn nonce(cx: &Cx) -> Html {
+    hidden(NONCE, &cx.nonce)
+}
+
 /// A form that destroys something once the user has typed its name.
 pub(crate) struct Confirmation<'a> {
     /// The heading, and the text of the button.
@@ -58,10 +66,11 @@ pub(crate) struct Confirmation<'a> {
 }
 
 impl Confirmation<'_> {
-    pub(crate) fn render(&self, fields: Html) -> Html {
+    pub(crate) fn render(&self, cx: &Cx, fields: Html) -> Html {
         let form = html! {
             form.body.stack method="post" action=[self.action.as_deref()] {
                 p.muted { (self.consequence) " To confirm, type " code { (escape(self.name)) } "." }
+                (nonce(cx))
                 (fields)
                 div.row {
                     input name="confirm" aria-label=(self.label) autocomplete="off" required;
@@ -74,8 +83,8 @@ impl Confirmation<'_> {
 }
 
 /// A form that deletes the page's subject once the user has typed its name.
-pub(crate) fn deletion(kind: &str, name: &str, consequence: &str) -> Html {
+pub(crate) fn deletion(cx: &Cx, kind: &str, name: &str, consequence: &str) -> Html {
     let title = &format!("Delete {kind}");
     let form = Confirmation { title, operation: "delete", label: "Name to confirm", name, consequence, action: None };
-    form.render(Html::default())
+    form.render(cx, Html::default())
 }

@@ -38,11 +38,11 @@ const NOTICES: [(&str, &str); 8] = [
     ("requested", "The worker has accepted the request."),
 ];
 
-/// The result of a request.
+/// The result of a form.
+#[derive(Clone)]
 pub(crate) enum Reply {
     Page(View),
     Redirect(String),
-    Download(Response),
 }
 
 impl Reply {
@@ -58,8 +58,14 @@ impl From<View> for Reply {
     }
 }
 
+impl From<Problem> for Reply {
+    fn from(problem: Problem) -> Self {
+        Self::Page(View::of_problem(problem))
+    }
+}
+
 /// The content of a page.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct View {
     title: String,
     actions: Html,

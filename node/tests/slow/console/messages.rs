@@ -122,7 +122,7 @@ fn search_finds_dotted_names_array_elements_and_escaped_text() {
 fn export_of_the_default_view_can_be_produced_again() {
     let console = Console::start(&[]);
     console.run("produce t --key-separator : -H a -H a=1", "k:old\nk:new\n");
-    let export = console.get("/topic/export?name=t").shows(200, "");
+    let export = console.get("/topic/export?name=t&from=newest").shows(200, "");
     console.run("produce u --from-json", export.text.split_once("\r\n\r\n").expect("a body").1);
     let read = |topic| console.run(&format!("consume {topic} --from-beginning --exit-at-end --json"), "");
     assert_eq!(read("u").replace("\"u\"", "\"t\""), read("t"));
@@ -172,6 +172,22 @@ fn cursors_and_forms_of_a_deleted_topic_do_not_apply_to_its_successor() {
 }
 
 #[test]
+fn form_with_a_nonce_is_run_once() {
+    let console = Console::start(&[]);
+    console.run("topic create t", "");
+    let produce = |form: &str| console.post("/topic/produce?name=t", form).shows(303, "done=produced");
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| produce("nonce=1&value=a").shows(303, "offset=0"));
+        }
+    });
+    for form in ["nonce=1&value=a", "nonce=1&value=b", "nonce=2&value=b", "value=c", "value=c"] {
+        produce(form);
+    }
+    assert_eq!(column(&console, "name=t&from=oldest", "value").concat(), "abbcc");
+}
+
+#[test]
 fn reset_preview_stays_within_the_log() {
     let console = Console::start(&[]);
     console.run("produce a.b", &"v\n".repeat(10));
@@ -190,7 +206,11 @@ fn reset_preview_stays_within_the_log() {
             .shows(200, &format!("\"new.0.a.b\" value=\"{offset}\""));
     }
     console.get("/group?name=g").shows(200, "Total lag</dt><dd>6<");
-    console.post("/group/reset?name=g", "do=commit&new.0.a.b=9").shows(303, "");
+    let basis = console.post("/group/reset?name=g", "to=latest").between("name=\"basis\" value=\"", "\"").remove(0);
+    let commit =
+        |to: &str| console.post("/group/reset?name=g", &format!("to={to}&basis={basis}&do=commit&new.0.a.b=9"));
+    commit("earliest").shows(409, "\"new.0.a.b\" value=\"0\"");
+    commit("latest").shows(303, "");
     console.get("/group?name=g").shows(200, "Total lag</dt><dd>1<");
     console.run("topic delete-records a.b --partition 0 --before 3", "");
     console.post("/group/reset?name=g", "to=earliest").shows(200, ">3 to 10<");

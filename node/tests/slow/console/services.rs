@@ -46,6 +46,11 @@ fn submit(console: &Console, topic: &str, fields: &str) -> Page {
     console.post(&path, &format!("confirm={topic}&id={id}&{fields}"))
 }
 
+fn delete_and_accept(console: &Console, topic: &str) {
+    let losses = submit(console, topic, "do=delete").between("name=\"accept\" value=\"", "\"").remove(0);
+    submit(console, topic, &format!("do=delete&accept={losses}")).shows(303, "done=deleted");
+}
+
 fn encode(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
@@ -64,12 +69,12 @@ fn topics_of_services_are_marked_and_guarded() {
     }
     for topic in ["a-schemas", "a-configs", "a-offsets", "a-states", CATALOG] {
         for fields in ["do=delete", "do=empty", "new.cleanup.policy=delete&old.cleanup.policy=compact"] {
-            submit(console, topic, fields).shows(409, "holds the state of").shows(409, "name=\"force\"");
+            submit(console, topic, fields).shows(409, "holds the state of").shows(409, "name=\"accept\"");
         }
     }
-    for topic in ["connect-configs", "_tidelog-sql-gone-configs"] {
-        submit(console, topic, "do=delete").shows(303, "done=deleted");
-    }
+    console.post("/topic/partitions?name=a-configs", "partitions=2").shows(409, "holds the state of");
+    delete_and_accept(console, "_tidelog-sql-gone-configs");
+    submit(console, "orders", "do=delete").shows(303, "done=deleted");
 }
 
 #[test]
@@ -83,7 +88,8 @@ fn services_report_a_deleted_topic_and_accept_no_changes() {
     register("kept").shows(200, "");
     let topics = ["a-schemas", "a-states", "_tidelog-sql-default_-offsets"];
     for topic in topics {
-        submit(console, topic, "do=delete&force=on").shows(303, "done=deleted");
+        submit(console, topic, "do=delete&accept=on").shows(409, "holds the state of");
+        delete_and_accept(console, topic);
     }
     for topic in topics {
         console.node.logged(&format!("because topic {topic} "));
