@@ -256,4 +256,7 @@ fn lag_is_measured_for_paused_queries_and_those_on_flink() {
         let positions = vec![("s".to_owned(), 0, Offset(2))];
         it.admin(Operation::SetGroupPositions { group: "_tidelog-sql-test-CSAS_B_1-1".to_owned(), positions });
     }
+    it.admin(tidelog_client::call::delete_records("s", 0, None).into_operation());
+    let listed = it.ok("SHOW QUERIES;")["queries"].take();
+    assert_eq!([&listed[0]["tidelog"]["lag"], &listed[1]["tidelog"]["lag"]], [0, 0], "deleted records are no lag");
 }

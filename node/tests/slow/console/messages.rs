@@ -22,7 +22,7 @@ fn pages_of_a_compacted_topic_have_each_record_once() {
     let key = |number: u32| if number.is_multiple_of(25) { number.to_string() } else { "hot".to_owned() };
     let lines: String = (0..3_300).map(|number| format!("{}:{:1000}\n", key(number), number)).collect();
     console.run("produce t --key-separator :", &lines);
-    eventually(|| console.get("/topic/message?name=t&partition=0&offset=1").check(404, "compaction"));
+    eventually(|| console.get("/topic/message?name=t&partition=0&offset=1").check(404, "Compaction"));
     let lasting = |query| column(&console, query, "key").into_iter().filter(|key| key != "hot").collect::<Vec<_>>();
     let mut expected: Vec<_> = (0..3_300).step_by(25).map(key).collect();
     assert_eq!(lasting("name=t&from=oldest"), expected);
