@@ -16,6 +16,7 @@
 pub mod address;
 pub mod definition;
 mod error;
+pub mod near_miss;
 pub mod properties;
 pub mod providers;
 mod reader;

@@ -47,12 +47,23 @@ impl Stage {
     }
 
     fn failed(&self, why: String) -> Failed {
-        Failed { alias: self.alias.clone(), class: self.class, why }
+        Failed { alias: self.alias.clone(), class: self.class, why, exposes_data: false }
     }
 
-    fn selects(&mut self, record: &Record) -> Result<bool, String> {
+    fn exposure(&self, why: String) -> Failed {
+        Failed { exposes_data: true, ..self.failed(why) }
+    }
+
+    fn selects(&mut self, record: &Record) -> Result<bool, Failed> {
         let Some((predicate, negate)) = &self.predicate else { return Ok(true) };
-        let holds = predicate.holds(record)?;
+        let holds = predicate.holds(record).map_err(|why| self.failed(why))?;
+        if !holds && !negate && self.transform.hides_data() && predicate.matches_part_of(&record.topic) {
+            return Err(self.exposure(format!(
+                "its predicate matches only a part of the topic name {}, so nothing would be hidden: make the pattern \
+                 match the whole name, or enclose it in ^ and $ to let that topic pass",
+                record.topic
+            )));
+        }
         if !holds && !self.is_predicate_checked && predicate.matches_part_of(&record.topic) {
             let topic = &record.topic;
             self.warning = Some(format!("its predicate is false for topic {topic}, of which it matches only a part"));
@@ -72,6 +83,9 @@ pub struct Failed {
     pub class: &'static str,
     /// A one-line message with the cause and, if possible, the fix.
     pub why: String,
+    /// Whether the record has data that the transform was probably meant to hide. The task must then stop, because
+    /// skipping would drop all such records, or put them into a dead letter queue.
+    pub exposes_data: bool,
 }
 
 impl fmt::Display for Failed {
@@ -166,9 +180,10 @@ impl Transforms {
     /// Returns the first transform that fails or makes the record [too large](Record::size), and the reason.
     pub fn apply(&mut self, mut record: Record) -> Result<Option<Record>, Failed> {
         for stage in &mut self.stages {
-            if !stage.selects(&record).map_err(|why| stage.failed(why))? {
+            if !stage.selects(&record)? {
                 continue;
             }
+            stage.transform.check(&record).map_err(|near_miss| stage.exposure(near_miss.to_string()))?;
             match stage.transform.apply(record).map_err(|why| stage.failed(why))? {
                 Some(changed) => record = changed,
                 None => return Ok(None),

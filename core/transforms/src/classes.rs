@@ -3,6 +3,7 @@
 use tidelog_config::Reader;
 use tidelog_spi::definition::Key;
 
+use crate::near_miss::NearMiss;
 use crate::predicate::{self, Predicate};
 use crate::{
     Change, Record, Side, Transform, cast, extract, flatten, headers, insert, lineage, mask, outbox, rename, route,
@@ -139,6 +140,11 @@ impl Transform for SideTransform {
         let datum = record.side(self.side);
         *datum = self.change.change(std::mem::take(datum))?;
         Ok(Some(record))
+    }
+
+    fn check(&mut self, record: &Record) -> Result<(), NearMiss> {
+        let datum = if self.side == Side::Key { &record.key } else { &record.value };
+        self.change.hidden().map_or(Ok(()), |hidden| hidden.check(&datum.value))
     }
 
     fn take_warning(&mut self) -> Option<String> {

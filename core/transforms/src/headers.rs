@@ -1,6 +1,5 @@
 //! The `DropHeaders`, `InsertHeader` and `HeaderFrom` transforms (KIP-145).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,12 +9,13 @@ use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Schema, Value, header};
 
 use crate::fields::{Fields, SchemaCache, fields, get, is, map, position, put, read, structure, with_fields};
+use crate::near_miss::{KEEP, Listed, NearMiss, NearMisses};
 use crate::settings::{DEFAULTS, all_items, non_empty};
-use crate::{Notice, Record, Side, Transform};
+use crate::{Record, Side, Transform};
 
 /// The settings of `DropHeaders`.
 pub(crate) const DROP_KEYS: &[Key] =
-    &[Key::new("headers", Type::List, Importance::High, "The names of the headers to remove.").required()];
+    &[Key::new("headers", Type::List, Importance::High, "The names of the headers to remove.").required(), KEEP];
 
 /// The settings of `InsertHeader`.
 pub(crate) const INSERT_KEYS: &[Key] = &[
@@ -44,28 +44,30 @@ pub(crate) const FROM_KEYS: &[Key] = &[
 ];
 
 pub(crate) fn drop_headers(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
-    let names = non_empty(settings, "headers").into_iter().collect();
-    Some(Box::new(DropHeaders { names, similar: Notice::default() }))
+    let names = non_empty(settings, "headers");
+    Some(Box::new(DropHeaders { names, near_misses: NearMisses::new("headers", settings) }))
 }
 
 #[derive(Debug)]
 struct DropHeaders {
-    names: BTreeSet<String>,
-    similar: Notice,
+    names: Vec<String>,
+    near_misses: NearMisses,
 }
 
 impl Transform for DropHeaders {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, String> {
         record.headers.retain(|(name, _)| !self.names.contains(name));
-        let is_similar = |name: &&String| self.names.iter().any(|listed| listed.eq_ignore_ascii_case(name));
-        if let Some(name) = record.headers.iter().map(|(name, _)| name).find(is_similar) {
-            self.similar.raise(|| format!("kept the header {name:?}, because headers lists it in another case"));
-        }
         Ok(Some(record))
     }
 
-    fn take_warning(&mut self) -> Option<String> {
-        self.similar.take()
+    fn check(&mut self, record: &Record) -> Result<(), NearMiss> {
+        let mut listed = Vec::new();
+        for name in &self.names {
+            let is_present = record.headers.iter().any(|(header, _)| header == name);
+            listed.push(Listed { name, path: std::slice::from_ref(name), is_present });
+        }
+        let mut others = record.headers.iter().filter(|(name, _)| !self.names.contains(name));
+        others.try_for_each(|(name, _)| self.near_misses.check("header", &[name.into()], &listed))
     }
 
     fn hides_data(&mut self) -> bool {

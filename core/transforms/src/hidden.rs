@@ -1,79 +1,122 @@
 //! Finds the fields that `MaskField` and `ReplaceField` are meant to hide.
 //!
 //! Kafka looks only for a top-level field, and passes the record unchanged if there is none. Here such a name may also
-//! be a path such as `customer.card`, or a column of a change event's rows. A name that matches nothing gets a warning.
+//! be a path such as `customer.card`, or a column of a change event's rows. A near miss of a name stops the task.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::{Field, Kind, Schema, Value};
 
 use crate::fields::{fields, is, position};
+use crate::near_miss::{Listed, NearMiss, NearMisses, walk};
 use crate::path::Path;
 
 /// The field names from the top of a value down to a nested field.
 pub(crate) type Names = Vec<String>;
 
+/// The fields of a change event that hold its rows.
+const ROWS: [&str; 2] = ["before", "after"];
+
 /// The fields that one setting lists.
 #[derive(Debug)]
 pub(crate) struct Hidden {
     setting: &'static str,
-    /// Each name, with the paths that it stands for if there is no such field at the top.
-    names: Vec<(String, Vec<Names>)>,
-    /// The names that have neither matched nor been reported.
-    unseen: BTreeSet<String>,
+    /// Each name, with the paths that it stands for if there is no such field at the top: in the [`ROWS`], and alone.
+    names: Vec<(String, [Names; 3])>,
+    /// If there are any, the transform also removes all top-level fields other than these.
+    included: BTreeSet<String>,
+    near_misses: NearMisses,
+    has_seen_record: bool,
     warning: Option<String>,
 }
 
 impl Hidden {
-    pub(crate) fn new(setting: &'static str, names: &BTreeSet<String>) -> Self {
+    pub(crate) fn new(setting: &'static str, names: &BTreeSet<String>, settings: &Reader<'_>) -> Self {
         let paths = |name: &String| {
             let path = Path::nested(name).map_or_else(|_| vec![name.clone()], Path::into_names);
-            let in_row = |row: &str| std::iter::once(row.to_owned()).chain(path.iter().cloned()).collect();
-            let rows = [in_row("before"), in_row("after")];
-            (name.clone(), rows.into_iter().chain([path]).collect())
+            let in_row = |row: &str| std::iter::once(row.to_owned()).chain(path.iter().cloned()).collect::<Names>();
+            let [before, after] = ROWS.map(in_row);
+            (name.clone(), [before, after, path])
         };
-        Self { setting, names: names.iter().map(paths).collect(), unseen: names.clone(), warning: None }
+        Self {
+            setting,
+            names: names.iter().map(paths).collect(),
+            included: BTreeSet::new(),
+            near_misses: NearMisses::new(setting, settings),
+            has_seen_record: false,
+            warning: None,
+        }
+    }
+
+    pub(crate) fn with_included(self, included: BTreeSet<String>) -> Self {
+        Self { included, ..self }
     }
 
     /// Returns the nested fields to hide in a struct or a map, each with the name that lists it.
-    pub(crate) fn nested(&mut self, value: &Value) -> Vec<(String, Names)> {
-        if !matches!(value, Value::Struct(..) | Value::Map(_)) {
-            return Vec::new();
-        }
+    pub(crate) fn nested(&self, value: &Value) -> Vec<(&str, &Names)> {
         let mut found = Vec::new();
-        let mut missing = Vec::new();
-        for (name, paths) in &self.names {
-            let mut is_found = has(value, std::slice::from_ref(name));
-            if !is_found {
-                let is_change_event = ["op", "after"].iter().all(|field| has(value, &[(*field).to_owned()]));
-                let candidates = &paths[if is_change_event { 0 } else { 2 }..];
-                let before = found.len();
-                found.extend(
-                    candidates
-                        .iter()
-                        .filter(|path| !path.is_empty() && has(value, path))
-                        .map(|path| (name.clone(), path.clone())),
-                );
-                is_found = found.len() > before;
+        if matches!(value, Value::Struct(..) | Value::Map(_)) {
+            for (name, paths) in self.names.iter().filter(|(name, _)| !has_at_top(value, name)) {
+                let candidates = paths[if is_change_event(value) { 0 } else { ROWS.len() }..].iter();
+                found.extend(candidates.filter(|it| !it.is_empty() && has(value, it)).map(|it| (name.as_str(), it)));
             }
-            if self.unseen.remove(name) && !is_found {
-                missing.push(format!("{name:?}"));
-            }
-        }
-        if !missing.is_empty() {
-            self.warning = Some(format!(
-                "{} lists {}, but the first record has no such field, so nothing was hidden for it. Check the spelling \
-                 and the case, and write a nested field as PARENT.FIELD",
-                self.setting,
-                missing.join(" and ")
-            ));
         }
         found
     }
 
+    /// Fails if a field that the transform leaves in `value` is a near miss of a listed name.
+    pub(crate) fn check(&mut self, value: &Value) -> Result<(), NearMiss> {
+        if self.names.is_empty() || !matches!(value, Value::Struct(..) | Value::Map(_)) {
+            return Ok(());
+        }
+        let is_first = !std::mem::replace(&mut self.has_seen_record, true);
+        let nested = self.nested(value);
+        let mut listed = Vec::new();
+        for (name, [.., path]) in &self.names {
+            let is_present = has_at_top(value, name) || nested.iter().any(|(found, _)| found == name);
+            listed.push(Listed { name, path, is_present });
+        }
+        let has_rows = is_change_event(value);
+        walk(value, &mut Vec::new(), &|path| {
+            let is_hidden = match path {
+                [name] if listed.iter().any(|it| it.name == *name) => true,
+                [name] if !self.included.is_empty() && !self.included.contains(&**name) => true,
+                _ => nested.iter().any(|(_, hidden)| path.iter().eq(hidden.iter())),
+            };
+            match path {
+                _ if is_hidden => Ok(false),
+                // The other fields of an event, such as `source.name`, are not the user's data.
+                [field] if has_rows => Ok(ROWS.contains(&&**field)),
+                _ => self.near_misses.check("field", &path[usize::from(has_rows)..], &listed).map(|()| true),
+            }
+        })?;
+        if is_first && listed.iter().any(|it| !it.is_present) {
+            let missing = listed.iter().filter(|it| !it.is_present).map(|it| format!("{:?}", it.name));
+            self.warning = Some(format!(
+                "{} lists {}, but the first record has no such field, so nothing was hidden for it",
+                self.setting,
+                Vec::from_iter(missing).join(" and ")
+            ));
+        }
+        Ok(())
+    }
+
     pub(crate) fn take_warning(&mut self) -> Option<String> {
         self.warning.take()
+    }
+}
+
+fn is_change_event(value: &Value) -> bool {
+    has_at_top(value, "op") && has_at_top(value, "after")
+}
+
+fn has_at_top(value: &Value, name: &str) -> bool {
+    match value {
+        Value::Struct(schema, _) => position(schema, name).is_some(),
+        Value::Map(entries) => entries.iter().any(|(key, _)| is(key, name)),
+        _ => false,
     }
 }
 

@@ -46,6 +46,7 @@ mod hidden;
 mod insert;
 mod lineage;
 mod mask;
+mod near_miss;
 mod notice;
 mod outbox;
 mod path;
@@ -68,6 +69,7 @@ use tidelog_spi::size::{Budget, TooLarge};
 
 pub use chain::{Failed, Transforms};
 pub use classes::{CLASSES, Class};
+use near_miss::NearMiss;
 use notice::Notice;
 pub use pattern::Pattern;
 
@@ -128,6 +130,11 @@ trait Transform: std::fmt::Debug + Send {
     ///
     /// Returns a one-line message with the cause and the fix.
     fn apply(&mut self, record: Record) -> Result<Option<Record>, String>;
+
+    /// Fails if [`Self::apply`] would leave data in the record that the transform was probably meant to hide.
+    fn check(&mut self, _record: &Record) -> Result<(), NearMiss> {
+        Ok(())
+    }
 
     /// Returns a message for the log, if there is a new one.
     fn take_warning(&mut self) -> Option<String> {

@@ -11,6 +11,7 @@ use tidelog_spi::{Datum, Schema, Text, Value, header};
 use crate::Change;
 use crate::fields::{Fields, fields, get, map, put, read, set, structure};
 use crate::hidden::{Hidden, change_at};
+use crate::near_miss::KEEP;
 use crate::settings::{DEFAULTS, non_empty};
 
 pub(crate) const KEYS: &[Key] = &[
@@ -22,6 +23,7 @@ pub(crate) const KEYS: &[Key] = &[
         "A custom replacement for the masked fields. Applies only to numbers and strings.",
     ),
     DEFAULTS,
+    KEEP,
 ];
 
 pub(crate) fn mask_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
@@ -31,7 +33,7 @@ pub(crate) fn mask_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
         settings.reject("replacement", "is empty: remove it to mask strings with an empty string");
     }
     Some(Box::new(MaskField {
-        hidden: Hidden::new("fields", &names),
+        hidden: Hidden::new("fields", &names, settings),
         names,
         replacement,
         defaults: settings.flag_or(DEFAULTS.name, false),
@@ -58,7 +60,7 @@ impl Change for MaskField {
         }
         match Fields::of(datum)? {
             Fields::Map(mut entries) => {
-                for name in self.names.iter().filter(|name| nested.iter().all(|(known, _)| known != *name)) {
+                for name in self.names.iter().filter(|name| nested.iter().all(|(known, _)| *known != name.as_str())) {
                     let masked = get(&entries, name).map_or(Ok(Value::Null), |value| self.mask(name, value, None))?;
                     set(&mut entries, name, masked);
                 }

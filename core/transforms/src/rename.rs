@@ -10,6 +10,7 @@ use tidelog_spi::{Datum, Field, Schema, Text, Value};
 use crate::Change;
 use crate::fields::{Fields, SchemaCache, fields, map, position, put, read, structure, unique, with_fields};
 use crate::hidden::{Hidden, narrow, remove_at, schema_without};
+use crate::near_miss::KEEP;
 use crate::settings::{DEFAULTS, all_items, distinct};
 
 pub(crate) const KEYS: &[Key] = &[
@@ -24,6 +25,7 @@ pub(crate) const KEYS: &[Key] = &[
     )
     .or(""),
     DEFAULTS,
+    KEEP,
     Key::new("blacklist", Type::List, Importance::Low, "Deprecated. The former name of exclude."),
     Key::new("whitelist", Type::List, Importance::Low, "Deprecated. The former name of include."),
 ];
@@ -45,11 +47,12 @@ pub(crate) fn replace_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
     if !include.is_empty() && !whitelist.is_empty() && include != whitelist {
         settings.reject("whitelist", "differs from include, which is its new name: remove one of them");
     }
+    let include = &include | &whitelist;
     Some(Box::new(ReplaceField {
-        hidden: Hidden::new("exclude", &exclude),
+        hidden: Hidden::new("exclude", &exclude, settings).with_included(include.clone()),
         narrowed: SchemaCache::default(),
         exclude,
-        include: &include | &whitelist,
+        include,
         origins: renames.iter().map(|(old, new)| (new.clone(), old.clone())).collect(),
         renames,
         defaults: settings.flag_or(DEFAULTS.name, false),

@@ -1,4 +1,4 @@
-//! A setting that is meant to remove or mask data takes effect, is rejected or causes a warning.
+//! A setting that is meant to remove or mask data takes effect, is rejected, or stops at a near miss.
 
 use std::collections::BTreeMap;
 
@@ -76,15 +76,74 @@ fn column_is_hidden_in_both_rows_of_a_change_event() {
 
 #[test]
 fn setting_that_matches_nothing_causes_a_warning() {
-    let guarded = ".type=MaskField$Value\n.fields=card\n.predicate=p\npredicates=p\npredicates.p.type=TopicNameMatches";
+    let guarded = ".type=Filter\n.predicate=p\npredicates=p\npredicates.p.type=TopicNameMatches";
     for (lines, warning) in [
-        (".type=ReplaceField$Value\n.exclude=CARD", "\"CARD\""),
-        (".type=MaskField$Value\n.fields=crad", "\"crad\""),
+        (".type=ReplaceField$Value\n.exclude=iban", "\"iban\""),
         (&format!("{guarded}\npredicates.p.pattern=cards"), "matches only a part"),
         (".type=Filter", "drops every record"),
     ] {
         let (_, warnings) = apply(lines, schemaless(r#"{"card":"4111"}"#));
         assert!(matches!(&warnings[..], [it] if it.contains(warning)), "{lines}: {warnings:?}");
+    }
+}
+
+/// Returns the message if the record must stop the task.
+fn exposure(lines: &str, record: Record) -> Option<String> {
+    let failed = chain(lines).expect(lines).apply(record).err()?;
+    assert!(failed.exposes_data, "{failed}");
+    Some(failed.why)
+}
+
+#[test]
+fn near_miss_of_a_hidden_field_stops_unless_it_is_kept() {
+    for (name, value, found) in [
+        ("CARD", r#"{"card":"4111"}"#, "card"),
+        ("crad", r#"{"card":"4111"}"#, "card"),
+        ("tax_id", r#"{"tax_id":"1","taxId":"1"}"#, "taxId"),
+        ("card", r#"{"payers":[{"card":"4111"}]}"#, "payers.card"),
+        ("payer.card", r#"{"payr":{"card":"4111"}}"#, "payr.card"),
+        ("payer.card", r#"{"payer_card":"4111"}"#, "payer_card"),
+        ("email", r#"{"op":"c","after":{"e_mail":"a"}}"#, "e_mail"),
+    ] {
+        for setting in [".type=ReplaceField$Value\n.exclude", ".type=MaskField$Value\n.fields"] {
+            let record = Record { value: schemaless(value), ..Record::default() };
+            let why = exposure(&format!("{setting}={name}"), record.clone()).expect(value);
+            assert!(why.contains(&format!("the field {found:?}")), "{why}");
+            assert_eq!(exposure(&format!("{setting}={name}\n.tidelog.keep={found}"), record), None);
+        }
+    }
+}
+
+#[test]
+fn record_without_a_near_miss_passes() {
+    for (settings, value) in [
+        ("card", r#"{"id":1}"#),
+        ("ip", r#"{"id":1}"#),
+        ("line1", r#"{"line1":"a","line2":"b"}"#),
+        ("card,Card", r#"{"Card":"4111"}"#),
+        ("card,payer", r#"{"payer":{"card":"4111"}}"#),
+        ("card\n.include=id", r#"{"id":1,"Card":"4111"}"#),
+        ("name", r#"{"op":"c","after":{"id":1},"source":{"name":"shop"}}"#),
+    ] {
+        let record = Record { value: schemaless(value), ..Record::default() };
+        assert_eq!(exposure(&format!(".type=ReplaceField$Value\n.exclude={settings}"), record), None);
+    }
+}
+
+#[test]
+fn near_miss_of_a_dropped_header_stops() {
+    for (header, stops) in [("authorization", true), ("Authorisation", true), ("Authorization", false), ("id", false)] {
+        let record = Record { headers: vec![(header.to_owned(), Datum::default())], ..Record::default() };
+        assert_eq!(exposure(".type=DropHeaders\n.headers=Authorization", record).is_some(), stops, "{header}");
+    }
+}
+
+#[test]
+fn predicate_that_matches_a_part_of_the_topic_does_not_bypass_a_mask() {
+    let guarded = ".type=MaskField$Value\n.fields=card\n.predicate=p\npredicates=p\npredicates.p.type=TopicNameMatches";
+    for (pattern, stops) in [("cards", true), ("^cards$", false), ("orders", false), (".*cards", false)] {
+        let record = Record { topic: "shop.cards".into(), value: schemaless(r#"{"card":"1"}"#), ..Record::default() };
+        assert_eq!(exposure(&format!("{guarded}\npredicates.p.pattern={pattern}"), record).is_some(), stops);
     }
 }
 

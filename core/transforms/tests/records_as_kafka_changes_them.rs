@@ -101,6 +101,7 @@ fn answer(transforms: &mut Transforms, record: Record) -> String {
     let after = match transforms.apply(record) {
         Ok(Some(record)) => shown(&record),
         Ok(None) => return "null".to_owned(),
+        Err(failed) if failed.exposes_data => return "near miss".to_owned(),
         Err(_) => return "error".to_owned(),
     };
     let changes = before.into_iter().zip(after).filter(|(before, after)| before != after);
@@ -125,8 +126,10 @@ fn every_case_is_what_kafka_makes_of_it() {
                     };
                     // What fails with every record is better refused before the first.
                     let is_refused_early = ours == "refused" && theirs.starts_with("error");
+                    // Kafka passes a header that is listed in another case.
+                    let is_other_case = ours == "near miss" && name == "Headers" && *theirs == "same";
                     count += 1;
-                    if ours != *theirs && !is_refused_early {
+                    if ours != *theirs && !is_refused_early && !is_other_case {
                         let text = |value: &Value| {
                             let mut out = Vec::new();
                             json::write(value, None, &mut out).expect("JSON");

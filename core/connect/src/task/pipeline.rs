@@ -43,6 +43,8 @@ pub(super) enum Unconverted {
     /// It needs a response of the schema registry. The record is unchanged, and must be converted again.
     Waiting,
     Bad(RecordError),
+    /// It has data that a transform was probably meant to hide. The task must stop, whatever `errors.tolerance` says.
+    Exposing(RecordError),
 }
 
 impl From<RecordError> for Unconverted {
@@ -106,9 +108,10 @@ impl Part {
     }
 }
 
-fn transform_error(failed: &Failed, suggests_config: bool) -> RecordError {
+fn transform_error(failed: &Failed, suggests_config: bool) -> Unconverted {
     let why = clipped(failed.to_string(), ERROR_CHARS_MAX);
-    RecordError { stage: "TRANSFORMATION", exception: DATA, why, suggests_config }
+    let error = RecordError { stage: "TRANSFORMATION", exception: DATA, why, suggests_config };
+    if failed.exposes_data { Unconverted::Exposing(error) } else { Unconverted::Bad(error) }
 }
 
 /// Shortens a text to `max` characters, and marks the cut.

@@ -226,6 +226,10 @@ impl Source {
             let converted = match self.pipeline.write(&mut item, now, &mut buffer) {
                 Ok(converted) => Ok(converted),
                 Err(Unconverted::Bad(error)) => Err(error),
+                Err(Unconverted::Exposing(error)) => {
+                    self.fail_conversion(origin(number, &topic, &source, offset.as_deref()), &error, actions);
+                    break;
+                }
                 Err(Unconverted::Waiting) => {
                     self.put_back(now, [item].into_iter().chain(records).collect(), number == first);
                     break;

@@ -109,6 +109,12 @@ impl Batches {
             let converted = match self.pipeline.read(&mut record, &place, &mut batch.bytes) {
                 Ok(converted) => Ok(converted),
                 Err(Unconverted::Bad(error)) => Err(error),
+                Err(Unconverted::Exposing(error)) => {
+                    actions.metrics.record_errors += 1;
+                    self.unconverted.clear();
+                    let record = origin(&place, offset).description;
+                    return Err(End::Failed(Class::Data, format!("cannot write {record}: {}", error.why)));
+                }
                 Err(Unconverted::Waiting) => {
                     self.unconverted.push_front(record);
                     break;
