@@ -115,7 +115,7 @@ impl Source {
                         }));
                     }
                     FromConnector::Note(_) | FromConnector::Warning(_) => self.notes += 1,
-                    FromConnector::Opened => {}
+                    FromConnector::Opened | FromConnector::Progress(_) => {}
                     other => panic!("{other:?}"),
                 }
             }

@@ -146,7 +146,10 @@ impl Source {
             return Ok(Next::Work);
         }
         if !exists && !self.is_missing {
-            out.push(FromConnector::Note(format!("{} does not exist; waiting for it to be created", self.name)));
+            let text = format!("waiting for the file {}, which does not exist", self.name);
+            out.extend([FromConnector::Note(text.clone()), FromConnector::Progress(text)]);
+        } else if exists && self.is_missing {
+            out.push(FromConnector::Progress(String::new()));
         }
         self.is_missing = !exists;
         self.live = exists.then_some(LiveFile {
