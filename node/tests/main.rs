@@ -6,6 +6,7 @@ mod cluster;
 mod common;
 mod connect_cluster;
 mod connections;
+mod connector_protection;
 mod damaged_segments;
 mod data_directory;
 mod demo;

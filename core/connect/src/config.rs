@@ -113,7 +113,7 @@ impl Listener {
 const AUTH: &str = "tidelog.rest.auth";
 
 /// The recognized worker settings.
-const WORKER_KEYS: [&str; 19] = [
+const WORKER_KEYS: [&str; 20] = [
     "bootstrap.servers",
     "config.providers",
     "key.converter",
@@ -133,6 +133,7 @@ const WORKER_KEYS: [&str; 19] = [
     "value.converter.schemas.enable",
     // The host reads these.
     "plugin.path",
+    "tidelog.allowed.paths",
     "tidelog.plugin.timeout.ms",
 ];
 
@@ -370,6 +371,7 @@ impl ConnectorConfig {
         let class = read_class(&reader, &worker.registry);
         let builtin = class.and_then(|class| {
             reader.check(&keys::of(class.descriptor()));
+            keys::check_filters(class.descriptor(), &reader);
             reader.ok(class.read(&settings))
         });
         let parsed = Self::of(&settings, &reader, class.map(ConnectorClass::descriptor), builtin.as_ref(), worker);
@@ -388,7 +390,7 @@ impl ConnectorConfig {
     ) -> Option<(Self, Vec<String>)> {
         let is_sink = descriptor.is_some_and(Descriptor::is_sink);
         let topics: Vec<String> = settings.list("topics").into_iter().map(str::to_owned).collect();
-        let pattern = if is_sink { read_subscription(settings) } else { None };
+        let pattern = if is_sink { read_subscription(settings, worker) } else { None };
         // Which client's credentials apply depends on the class.
         let (overrides, client_warnings) = match descriptor {
             Some(_) => Overrides::of_connector(settings, is_sink, worker),
@@ -496,7 +498,10 @@ fn read_class<'a>(settings: &Reader<'_>, registry: &'a Registry) -> Option<&'a d
 }
 
 /// Checks that a sink has either `topics` or `topics.regex`, and returns the latter.
-fn read_subscription(settings: &Reader<'_>) -> Option<Pattern> {
+fn read_subscription(settings: &Reader<'_>, worker: &WorkerOptions) -> Option<Pattern> {
+    if let Some(topic) = worker.config_topic().filter(|topic| settings.list("topics").contains(topic)) {
+        settings.fail("topics", format!("topics lists {topic}, which holds the secrets of all connectors: remove it"));
+    }
     match (settings.list("topics").is_empty(), settings.is_set(PATTERN)) {
         (true, false) => {
             let hint = misspelling_hint(settings, "topics");

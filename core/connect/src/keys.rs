@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_config::value;
+use tidelog_config::{Reader, value};
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::definition::Importance::{High, Low, Medium};
 use tidelog_spi::definition::{Key, Type, nearest};
@@ -245,6 +245,26 @@ pub(super) fn ignored(settings: &Settings) -> Option<String> {
     is_set.then(|| {
         format!("{LOG_MESSAGES} has no effect, because records are never logged: set {DLQ_TOPIC} to keep them")
     })
+}
+
+/// Rejects the misspellings of settings that select or mask data. Ignoring one would let everything through.
+pub(super) fn check_filters(descriptor: &Descriptor, settings: &Reader<'_>) {
+    let parts = [".blacklist", ".exclude", ".include", ".mask.", ".truncate.", ".whitelist", "transforms"];
+    // A sink needs its topics, but a source without them copies all.
+    let is_filter =
+        |name: &&str| parts.iter().any(|it| name.contains(it)) || (*name == "topics" && !descriptor.is_sink());
+    let known: Vec<&str> = of(descriptor).iter().map(|key| key.name).collect();
+    for (key, _) in settings.iter().take_while(|_| !settings.is_full()) {
+        if known.contains(&key) || descriptor.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            continue;
+        }
+        let mut starts = key.match_indices('.').map(|(at, _)| &key[..=at]);
+        let meant = nearest(key, &known).or_else(|| starts.find_map(|start| nearest(start, descriptor.prefixes)));
+        if let Some(meant) = meant.filter(is_filter) {
+            settings
+                .fail(key, format!("{key} is unknown, and ignoring it could let data through: did you mean {meant}?"));
+        }
+    }
 }
 
 /// Returns a warning for each unknown setting that is not `rejected`, with a suggestion if it looks like a typo.

@@ -217,7 +217,7 @@ impl Worker {
         existing.chain(&submitted).flat_map(|settings| settings.references(self.connectors.providers())).collect_set()
     }
 
-    /// Returns what a connector's own code must check before the host submits this request. `found` is the same as in
+    /// Returns what the host and the connector's own code must check before this request. `found` is the same as in
     /// [`WorkerInput::Ask`]. There is no check while the cluster is paused after a restore, because that code may
     /// contact the connector's external system.
     pub fn external_check(&self, request: &RestRequest, found: &ProviderValues) -> Option<ExternalCheck> {
@@ -228,6 +228,11 @@ impl Worker {
         providers.set_values(found.clone());
         let stored = |name: &str| self.connectors.resolved_settings(name, &providers);
         rest::checks::required((request, found), self.connectors.config(), stored)
+    }
+
+    /// Returns the settings of a task that [`WorkerEffect::Start`] has announced, until it has stopped.
+    pub fn task_settings(&self, task: &TaskId) -> Option<&Settings> {
+        self.connectors.settings(task)
     }
 
     /// Returns the state and the metrics of every task, ordered by id. A distributed worker returns its own tasks.

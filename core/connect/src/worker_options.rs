@@ -100,6 +100,11 @@ impl WorkerOptions {
         }
     }
 
+    /// Returns the topic with the connectors' settings. No sink may read it, because it has their secrets.
+    pub(super) fn config_topic(&self) -> Option<&str> {
+        self.cluster.as_ref().map(|cluster| cluster.configs.name.as_str())
+    }
+
     /// Returns the keys that [`WorkerOptions::read`] reads.
     pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         ["header.converter", TRACKING, TRACKING_RESET, CREATION]

@@ -208,7 +208,7 @@ fn external_check_is_needed_only_for_a_change_that_the_class_accepts() {
     assert_eq!(checked("POST", "/connectors", json!({ "name": "a", "config": new })), None, "the name is taken");
     assert_eq!(checked("PATCH", "/connectors/a/config", json!({ "file": null })), None, "a required key is missing");
     let built_in = json!({ "connector.class": "FileStreamSink", "file": "g", "topics": "t" });
-    assert_eq!(checked("PUT", "/connectors/b/config", built_in), None);
+    assert_eq!(checked("PUT", "/connectors/b/config", built_in).as_deref(), Some("g"));
 }
 
 #[test]

@@ -106,6 +106,31 @@ fn what_looks_like_a_secret_is_hidden_and_stays_what_it_was() {
 }
 
 #[test]
+fn stored_secret_does_not_follow_a_new_address() {
+    const PATH: &str = "/connectors/s/config";
+    let mut world = World::new();
+    let config = json!({
+        "connector.class": "HttpSink", "topics": "t", "http.url": "http://127.0.0.1:1/",
+        "http.authorization.type": "static", "http.headers.authorization": "hush",
+    });
+    assert_eq!(world.ask("PUT", PATH, &config).code, 201);
+    let mut moved = world.ask("GET", PATH, &Json::Null).body.expect("a body");
+    moved["http.url"] = json!("http://127.0.0.1:2/");
+    for (method, body) in [("PUT", &moved), ("PATCH", &json!({ "http.url": "http://127.0.0.1:2/" }))] {
+        let refusal = world.ask(method, PATH, body);
+        assert_eq!(refusal.code, 400, "{refusal:?}");
+        assert!(format!("{refusal:?}").contains("http.headers.authorization was entered before http.url changed"));
+    }
+    let validation = world.ask("PUT", "/connector-plugins/HttpSink/config/validate", &moved);
+    assert_eq!(validation.body.expect("a body")["error_count"], 1);
+
+    let unrelated = json!({ "tasks.max": 2, "value.converter.schema.registry.url": "http://127.0.0.1:3" });
+    assert_eq!(world.ask("PATCH", PATH, &unrelated).code, 200);
+    moved["http.headers.authorization"] = json!("hush");
+    assert_eq!(world.ask("PUT", PATH, &moved).code, 200);
+}
+
+#[test]
 fn it_halts_once_all_tasks_have_ended_and_nobody_leaves_his_group() {
     let mut world = World::new();
     world.ask("PUT", "/connectors/s/config", &sink(1));

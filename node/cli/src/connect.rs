@@ -7,8 +7,10 @@ use tokio::sync::oneshot;
 
 use super::client::{check_login, wait_for_broker};
 use super::error::CommandError;
+use super::http_auth::HttpAuth;
 use super::services::{Host, Service, Services};
 use super::signals::Signals;
+use tidelog_server::kafka_settings::KafkaSettings;
 use tidelog_server::listeners::BoundListener;
 use tidelog_service::limits;
 use tidelog_worker::connect::Plan;
@@ -113,6 +115,9 @@ impl Service for Plan {
         let Host { server, rules, has_authorizer, private } = host;
         self.allow_http_hosts(rules.hosts.to_vec());
         self.set_http_accounts(rules.auth.accounts());
+        if matches!(rules.auth, HttpAuth::None) {
+            self.allow_anonymous_requests();
+        }
         *self.bootstrap() = match private {
             Some(properties) => properties.bootstrap()?,
             None => {
@@ -124,6 +129,10 @@ impl Service for Plan {
                 vec![listener.map_err(|why| format!("--connect: {why} in the worker's file"))?.local_address()]
             }
         };
+        self.protect(server.directory().path());
+        if let Some(file) = KafkaSettings::mounted_file() {
+            self.protect(file);
+        }
         self.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
         let mut worker = self.prepare()?;
         running.connect = worker.rest_api.take();

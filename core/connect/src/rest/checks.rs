@@ -1,6 +1,6 @@
-//! Checks of a REST request that only the connector's own code can make.
+//! Checks of a REST request that need the file system, or the connector's own code.
 //!
-//! Such code may block or crash, so it never runs in [`Worker::step`](crate::Worker::step). A host obtains the check
+//! They may block or crash, so they never run in [`Worker::step`](crate::Worker::step). A host obtains the check
 //! that a request needs, runs it elsewhere, and submits the request only if [`ExternalCheck::admit`] lets it pass.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use crate::settings::Settings;
 use crate::{SourceOffset, SourceOffsets};
 use tidelog_config::providers::ProviderValues;
 
-/// A question for a connector whose class the host has registered.
+/// A question about a connector, which the host answers.
 #[derive(Clone, Debug)]
 pub struct ExternalCheck {
     connector: Builtin,
@@ -49,14 +49,13 @@ pub enum Finding {
     Failed(String),
 }
 
-/// Returns the check that a request needs. There is none for a built-in class, for settings that the class has
-/// rejected already, and for a request that changes nothing. `stored` returns the settings of an existing connector.
+/// Returns the check that a request needs. There is none for settings that the class has rejected already, and for a
+/// request that changes nothing. `stored` returns the settings of an existing connector.
 pub(crate) fn required(
     (request, found): (&RestRequest, &ProviderValues),
     worker: &WorkerConfig,
     stored: impl Fn(&str) -> Option<Settings>,
 ) -> Option<ExternalCheck> {
-    worker.registry().registered().next()?;
     let segments: Vec<String> =
         request.path.split('/').filter(|it| !it.is_empty()).map(decoded).collect::<Option<_>>()?;
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
@@ -71,12 +70,7 @@ pub(crate) fn required(
             stored(settings.get("name")?).is_none().then_some((settings, Purpose::Configure))?
         }
         ("PUT", ["connectors", name, "config"]) => named(Settings::of_json(body()?).ok()?, name),
-        ("PATCH", ["connectors", name, "config"]) => {
-            let (mut settings, changes) = (stored(name)?, body()?);
-            changes.iter().filter(|(_, value)| value.is_null()).for_each(|(key, _)| settings.remove(key));
-            settings.extend(Settings::of_json(changes).ok()?);
-            named(settings, name)
-        }
+        ("PATCH", ["connectors", name, "config"]) => named(stored(name)?.patched(body()?).ok()?, name),
         ("PUT", ["connector-plugins", _, "config", "validate"]) => {
             (Settings::of_json(body()?).ok()?, Purpose::Validate)
         }
@@ -97,10 +91,11 @@ pub(crate) fn required(
     let is_needed = match purpose {
         Purpose::Configure => previous.is_none_or(|previous| !previous.differing(&settings).is_empty()),
         Purpose::Validate => true,
-        Purpose::AlterOffsets(_) => known.is_empty() && !connector.is_sink(),
+        Purpose::AlterOffsets(_) => {
+            known.is_empty() && !connector.is_sink() && matches!(connector, Builtin::Registered(_))
+        }
     };
-    let check = ExternalCheck { connector, settings, purpose, known };
-    (is_needed && matches!(check.connector, Builtin::Registered(_))).then_some(check)
+    is_needed.then_some(ExternalCheck { connector, settings, purpose, known })
 }
 
 /// Returns the entries of a request to alter offsets, other than resets, if there are any.
@@ -116,6 +111,11 @@ impl ExternalCheck {
     /// Returns the connector to ask, with the configuration in question.
     pub fn connector(&self) -> &Builtin {
         &self.connector
+    }
+
+    /// Returns all settings of that configuration.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     /// Returns the source offsets to check, or `None` if the configuration is to be validated.

@@ -266,10 +266,7 @@ impl Handler<'_> {
     }
 
     fn patch(&mut self, connector: &Connector) -> RestResult {
-        let changes = self.body()?;
-        let mut settings = connector.settings.clone();
-        changes.iter().filter(|(_, value)| value.is_null()).for_each(|(key, _)| settings.remove(key));
-        settings.extend(Settings::of_json(changes).map_err(bad)?);
+        let settings = connector.settings.patched(self.body()?).map_err(bad)?;
         self.configure(&connector.name, settings)
     }
 

@@ -97,7 +97,7 @@ impl Settings {
     }
 
     /// Returns all settings with references unresolved.
-    pub(super) fn written(&self) -> &BTreeMap<String, String> {
+    pub fn written(&self) -> &BTreeMap<String, String> {
         &self.written
     }
 

@@ -17,6 +17,7 @@ pub(super) const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Topics {
     names: Vec<Arc<str>>,
     pattern: Option<Pattern>,
+    config_topic: Option<String>,
     refresh_at: Instant,
     /// The new subscription, which takes effect once all records of the current one are committed.
     next: Option<Vec<Arc<str>>>,
@@ -27,7 +28,8 @@ impl Topics {
         let names = spec.topics.iter().map(|topic| Arc::from(topic.as_str())).collect();
         // The pattern was validated with the connector configuration.
         let pattern = spec.pattern.as_ref().and_then(|pattern| Pattern::new(pattern).ok());
-        Self { names, pattern, refresh_at: Instant(0), next: None }
+        let config_topic = spec.worker.config_topic().map(str::to_owned);
+        Self { names, pattern, config_topic, refresh_at: Instant(0), next: None }
     }
 
     /// Returns the current subscription, which is empty while no topic matches.
@@ -50,12 +52,12 @@ impl Topics {
         self.pattern.as_ref().map(|_| self.refresh_at)
     }
 
-    /// Matches the cluster's topics against the pattern. Internal topics never match, as in Kafka.
+    /// Matches the cluster's topics against the pattern. Kafka's internal topics and the config topic never match.
     pub(super) fn update(&mut self, all: &[Topic]) -> Result<(), TooExpensive> {
         let Some(pattern) = &self.pattern else { return Ok(()) };
         let mut names: Vec<Arc<str>> = Vec::new();
         for topic in all.iter().filter(|topic| topic.error == ErrorCode::None && !topic.name.starts_with("__")) {
-            if pattern.is_full_match(&topic.name)? {
+            if self.config_topic.as_ref() != Some(&topic.name) && pattern.is_full_match(&topic.name)? {
                 names.push(Arc::from(topic.name.as_str()));
             }
         }

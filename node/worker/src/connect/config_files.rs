@@ -8,6 +8,7 @@ use tidelog_service::{info, warn};
 use tidelog_spi::definition::nearest;
 
 use super::{plugin, security};
+use crate::client::ClientProperties;
 use crate::{config_providers, text_file};
 
 /// The keys beside the settings in the body of a `POST /connectors` request.
@@ -36,6 +37,9 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
     };
     let (config, mut unused, settings) = read().map_err(|why: String| format!("{}: {why}", file.display()))?;
     unused.retain(|key| !security::is_setting(key));
+    for key in unused.iter().filter(|key| !key.starts_with(super::https::PREFIX)) {
+        ClientProperties::check_unknown_key(key).map_err(|why| format!("{}: {why}", file.display()))?;
+    }
     unused.retain(|key| {
         let Some(suggestion) = WorkerConfig::nearest_key(key) else {
             return ![super::ADVERTISED_HOST, super::ADVERTISED_PORT].contains(&key.as_str())

@@ -4,6 +4,7 @@
 
 mod audit;
 mod config_files;
+mod file_access;
 mod files;
 mod http;
 mod https;
@@ -23,9 +24,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tidelog_config::providers::{ProviderValues, Reference};
 use tidelog_connect::shared::SharedResponse;
 use tidelog_connect::{
-    ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
+    ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, TaskSpec, Worker, WorkerConfig, WorkerEffect,
     WorkerInput,
 };
 use tidelog_service::caller::Access;
@@ -37,6 +39,7 @@ use tokio::task::JoinHandle;
 
 pub use self::audit::change_of;
 pub use self::config_files::{ConnectorFile, STATE_KEY, parse_connector, read_connector};
+use self::file_access::FileAccess;
 use self::http::WorkerResponse as Response;
 use self::security::WorkerSecurity;
 use self::service::SharedRequests;
@@ -52,6 +55,8 @@ use crate::tls::ServerTls;
 const ADVERTISED_HOST: &str = "rest.advertised.host.name";
 /// The same for the port.
 const ADVERTISED_PORT: &str = "rest.advertised.port";
+/// The worker setting with the login of the REST API.
+const REST_AUTH: &str = "tidelog.rest.auth";
 
 /// The validated configuration of a worker and its initial connectors.
 pub struct Plan {
@@ -59,6 +64,7 @@ pub struct Plan {
     config: WorkerConfig,
     security: Arc<WorkerSecurity>,
     connectors: Vec<(ConnectorConfig, TargetState)>,
+    files: FileAccess,
     /// The host names that REST requests may use, besides those that are always allowed.
     http_hosts: Vec<String>,
     /// The accounts that the REST API requires, unless the worker has one of its own.
@@ -69,6 +75,8 @@ pub struct Plan {
     access: Access,
     /// Whether the worker's own settings or those of its node show that the brokers restrict their clients.
     has_secure_brokers: bool,
+    /// Whether the operator has chosen a REST API without a login.
+    allows_anonymous: bool,
 }
 
 impl Plan {
@@ -94,14 +102,18 @@ impl Plan {
             }
             known.push((connector, target));
         }
+        let defined = connectors.iter().zip(&known).map(|(file, (connector, _))| (file.as_path(), &connector.settings));
+        let files = FileAccess::new(file, &settings, &Vec::from_iter(defined));
         let advertised = [ADVERTISED_HOST, ADVERTISED_PORT].map(|key| settings.get(key).map(str::to_owned));
         Ok(Self {
             file: file.to_owned(),
             config,
             has_secure_brokers: !security.representative().is_plaintext(),
+            allows_anonymous: settings.get(REST_AUTH) == Some("none"),
             access: Access::default(),
             security,
             connectors: known,
+            files,
             http_hosts,
             http_accounts: Vec::new(),
             rest_tls: https::load(&settings).map_err(|why| in_file(file, why))?,
@@ -134,6 +146,11 @@ impl Plan {
         self.http_accounts = accounts;
     }
 
+    /// Lets the REST API run without a login beside secured brokers.
+    pub fn allow_anonymous_requests(&mut self) {
+        self.allows_anonymous = true;
+    }
+
     /// Makes the worker a service of a node: the REST API uses the node's audit log.
     pub fn set_node(&mut self, access: Access, is_secure: bool) {
         self.access = access;
@@ -145,15 +162,35 @@ impl Plan {
         self.config.listener.port
     }
 
+    /// Keeps connectors away from a file or a directory of the node that its command line may not name.
+    pub fn protect(&mut self, path: &Path) {
+        self.files.add_own(path);
+    }
+
     /// Stores source offsets in `file`, unless the configuration sets `offset.storage.file.filename`.
     pub fn set_default_offsets_file(&mut self, file: &Path) {
         self.config.offsets_file.get_or_insert_with(|| file.to_string_lossy().into_owned());
     }
 
     /// Binds the REST listener and returns it with the worker's ID. If `listeners` is not set and the default port is
-    /// unavailable, the worker runs without a REST API.
+    /// unavailable or lacks a login that it needs, the worker runs without a REST API.
     fn listen(&self) -> Result<(Option<TcpListener>, String), String> {
-        let Listener { host, port, is_default, .. } = &self.config.listener;
+        let Listener { host, port, is_default, account } = &self.config.listener;
+        let without_api = (None, format!("process {}", std::process::id()));
+        let needs_certificate = self.rest_tls.as_ref().is_some_and(ServerTls::requires_certificate);
+        let has_login = account.is_some() || !self.http_accounts.is_empty() || needs_certificate;
+        if self.has_secure_brokers && !has_login && !self.allows_anonymous {
+            let why = format!(
+                "the brokers are secured, but anyone who reaches the REST API would use them with the worker's rights: \
+                 add {REST_AUTH}=USER:PASSWORD to {}, or {REST_AUTH}=none to allow this",
+                self.file.display()
+            );
+            if !is_default {
+                return Err(why);
+            }
+            warn!("running without a REST API: {why}");
+            return Ok(without_api);
+        }
         match http::bind(host, *port) {
             Ok(bound) => {
                 let name = bound.local_addr().map_or_else(|_| format!("{host}:{port}"), |address| address.to_string());
@@ -167,7 +204,7 @@ impl Plan {
                     "running without a REST API: could not listen on {host}:{port} ({error}); choose another \
                      port with listeners=http://HOST:PORT"
                 );
-                Ok((None, format!("process {}", std::process::id())))
+                Ok(without_api)
             }
             Err(error) => {
                 let hint = "choose another address with listeners=http://HOST:PORT";
@@ -208,7 +245,11 @@ impl Plan {
     ///
     /// Returns a message for the user if the offsets file is not configured, locked or unreadable, or if the configured
     /// listener cannot be bound.
-    pub fn prepare(self) -> Result<Prepared, String> {
+    pub fn prepare(mut self) -> Result<Prepared, String> {
+        self.files.add_process();
+        if let Some(file) = &self.config.offsets_file {
+            self.files.add_offsets_file(file);
+        }
         let (lock, file, known) = if self.is_distributed() { Default::default() } else { self.open_offsets()? };
         let (rest, name) = self.listen()?;
         let client = self.config.client(u64::from_ne_bytes(random()));
@@ -219,17 +260,6 @@ impl Plan {
         let Listener { host, account, .. } = self.config.listener;
         let accounts = account.map_or(self.http_accounts, |account| vec![account.expose_text().into_owned()]);
         let address = rest.as_ref().and_then(|bound| bound.local_addr().ok());
-        let has_login = !accounts.is_empty() || self.rest_tls.as_ref().is_some_and(ServerTls::requires_certificate);
-        if let Some(address) = address
-            && self.has_secure_brokers
-            && !has_login
-        {
-            warn!(
-                "the REST API on {address} needs no login, so anyone who reaches it can read and write topics and \
-                 files with the worker's rights: add tidelog.rest.auth=USER:PASSWORD to {}",
-                self.file.display()
-            );
-        }
         let (account, tls) = (accounts.first().cloned(), self.rest_tls.clone());
         let rest_api = address.map(|address| RestApi { address, tls, account, is_distributed });
         let hosts = self.http_hosts.into_iter().chain([host]).collect();
@@ -240,6 +270,7 @@ impl Plan {
             worker,
             security: self.security,
             access: self.access,
+            files: Some(Arc::new(self.files)),
             file,
             rest,
             rest_api,
@@ -267,6 +298,8 @@ pub struct Prepared {
     worker: Worker,
     security: Arc<WorkerSecurity>,
     access: Access,
+    /// `None` for the worker of a service, which alone defines its connectors.
+    files: Option<Arc<FileAccess>>,
     file: PathBuf,
     rest: Option<(TcpListener, Guard, Option<ServerTls>)>,
     pub rest_api: Option<RestApi>,
@@ -294,6 +327,7 @@ impl Prepared {
             worker,
             security,
             access: Access::default(),
+            files: None,
             file: PathBuf::new(),
             rest: None,
             rest_api: None,
@@ -318,7 +352,7 @@ impl Prepared {
     pub async fn try_run(self, stop: impl Future<Output = ()>) -> Result<(), String> {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (request_sender, requests) = mpsc::unbounded_channel();
-        let (checker, check_queries) = plugin::Checker::new();
+        let (checker, check_queries) = plugin::Checker::new(self.files.clone());
         let serve = |(bound, guard, tls)| {
             let api = http::Api {
                 guard,
@@ -335,6 +369,7 @@ impl Prepared {
             clock: Clock::start(),
             wake: None,
             tasks: BTreeMap::new(),
+            files: self.files,
             file: self.file,
             security: Arc::clone(&self.security),
             connections: Connections::new(move |conn| self.security.of_connection(conn)),
@@ -403,6 +438,7 @@ struct Host {
     clock: Clock,
     wake: Option<tidelog_protocol::time::Instant>,
     tasks: BTreeMap<TaskId, mpsc::UnboundedSender<TaskInput>>,
+    files: Option<Arc<FileAccess>>,
     file: PathBuf,
     security: Arc<WorkerSecurity>,
     connections: Connections,
@@ -445,7 +481,7 @@ impl Host {
                     self.pending_responses.insert(self.last_request_id, responder);
                     let is_write = request.method != "GET";
                     let needed = if is_write { self.worker.references(&request.body) } else { BTreeSet::new() };
-                    let found = config_providers::look_up(needed);
+                    let found = look_up(self.files.as_deref(), needed);
                     WorkerInput::Ask { id: self.last_request_id, request, found }
                 }
                 Some((request, reply)) = self.shared_requests.recv() => {
@@ -454,7 +490,7 @@ impl Host {
                     WorkerInput::Shared { id: self.last_request_id, request }
                 }
                 Some((request, reply)) = self.check_queries.recv() => {
-                    let found = config_providers::look_up(self.worker.references(&request.body));
+                    let found = look_up(self.files.as_deref(), self.worker.references(&request.body));
                     // The HTTP client may have disconnected.
                     let _ = reply.send(self.worker.external_check(&request, &found));
                     WorkerInput::Wake
@@ -480,24 +516,7 @@ impl Host {
         for effect in effects {
             match effect {
                 WorkerEffect::WakeAt(at) => self.wake = Some(at),
-                WorkerEffect::Start(spec) => {
-                    let (sender, receiver) = mpsc::unbounded_channel();
-                    let (id, outbox) = (spec.id.clone(), self.outbox.clone());
-                    let notify = move |message: FromTask| {
-                        // Fails only after the worker has shut down.
-                        let _ = outbox.send(WorkerInput::Task(id.clone(), message));
-                    };
-                    self.tasks.insert(spec.id.clone(), sender.clone());
-                    let security = self.security.of_task(&spec);
-                    tokio::spawn(task::run(
-                        *spec,
-                        security,
-                        self.clock,
-                        self.launcher.clone(),
-                        (sender, receiver),
-                        notify,
-                    ));
-                }
+                WorkerEffect::Start(spec) => self.start_task(*spec),
                 WorkerEffect::Task(id, message) => {
                     if let Some(task) = self.tasks.get(&id) {
                         // Fails only if the task has already stopped.
@@ -523,9 +542,9 @@ impl Host {
                 WorkerEffect::Answer { id, answer } => self.respond(id, Response { answer, is_stale: false }),
                 WorkerEffect::StaleAnswer { id, answer } => self.respond(id, Response { answer, is_stale: true }),
                 WorkerEffect::LookUp(references) => {
-                    let outbox = self.outbox.clone();
+                    let (files, outbox) = (self.files.clone(), self.outbox.clone());
                     tokio::task::spawn_blocking(move || {
-                        outbox.send(WorkerInput::LookedUp(config_providers::look_up(references))).is_ok()
+                        outbox.send(WorkerInput::LookedUp(look_up(files.as_deref(), references))).is_ok()
                     });
                 }
                 WorkerEffect::SetLogLevel { logger, level } => loggers::set_cluster_level(&logger, &level),
@@ -540,8 +559,31 @@ impl Host {
         true
     }
 
+    fn start_task(&mut self, spec: TaskSpec) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let (id, outbox) = (spec.id.clone(), self.outbox.clone());
+        let notify = move |message: FromTask| {
+            // Fails only after the worker has shut down.
+            let _ = outbox.send(WorkerInput::Task(id.clone(), message));
+        };
+        self.tasks.insert(spec.id.clone(), sender.clone());
+        let rights = task::Rights {
+            security: self.security.of_task(&spec),
+            files: self.files.clone(),
+            settings: self.worker.task_settings(&spec.id).cloned().unwrap_or_default(),
+        };
+        tokio::spawn(task::run(spec, rights, self.clock, self.launcher.clone(), (sender, receiver), notify));
+    }
+
     fn respond(&mut self, id: u64, response: Response) {
         // The HTTP client may have disconnected.
         let _ = self.pending_responses.remove(&id).map(|responder| responder.send(response));
+    }
+}
+
+fn look_up(files: Option<&FileAccess>, references: BTreeSet<Reference>) -> ProviderValues {
+    match files {
+        Some(files) => files.look_up(references),
+        None => config_providers::look_up(references),
     }
 }

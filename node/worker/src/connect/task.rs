@@ -1,9 +1,11 @@
 //! Runs one Connect task: the connections of its Kafka clients, and a connector instance for each attempt.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
+use tidelog_config::ConfigError;
 use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, Next, RetryPolicy};
-use tidelog_connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};
+use tidelog_connect::{FromTask, Settings, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};
 use tidelog_mirror::MirrorConnector;
 use tidelog_protocol::time::Instant;
 use tidelog_rest::HttpClient;
@@ -11,6 +13,7 @@ use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
+use super::file_access::FileAccess;
 use super::files::Disk;
 use super::mirror;
 use super::plugin::{self, PluginConnector};
@@ -18,6 +21,7 @@ use super::registry::Registries;
 use super::service::{Attempt, Launcher};
 use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
+use crate::host::run_blocking;
 use crate::web::UreqClient;
 
 /// The number of deliveries that a connector may be ahead of its task.
@@ -31,6 +35,15 @@ const PERMIT_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Both ends of the channel on which a task receives messages from its worker.
 pub(super) type Inbox = (mpsc::UnboundedSender<TaskInput>, mpsc::UnboundedReceiver<TaskInput>);
+
+/// What a task may use.
+pub(super) struct Rights {
+    /// The settings for its connections to the brokers, or why they are invalid.
+    pub(super) security: Result<Security, String>,
+    pub(super) files: Option<Arc<FileAccess>>,
+    /// The settings of its connector.
+    pub(super) settings: Settings,
+}
 
 /// The file and the HTTP client available to a connector.
 struct TaskIo {
@@ -70,12 +83,20 @@ impl Drop for Runtime {
 /// messages to the worker.
 pub(super) async fn run(
     spec: TaskSpec,
-    security: Result<Security, String>,
+    rights: Rights,
     clock: Clock,
     launcher: Option<Launcher>,
     (outbox, mut inbox): Inbox,
     notify: impl Fn(FromTask),
 ) {
+    let Rights { security, files, settings } = rights;
+    let files = files.filter(|files| files.confines(&settings));
+    if let Some(files) = files.clone() {
+        let is_sink = spec.builtin.is_sink();
+        if let Some((key, why)) = run_blocking(move || files.violations(&settings, is_sink).pop()).await {
+            return report_failure(ConfigError::named(&key, &why), &mut inbox, notify).await;
+        }
+    }
     let security = match security {
         Ok(security) => security,
         Err(why) => return report_failure(why, &mut inbox, notify).await,
@@ -106,7 +127,9 @@ pub(super) async fn run(
         for effect in effects {
             match effect {
                 TaskEffect::WakeAt(at) => wake = Some(at),
-                TaskEffect::Launch { attempt } => runtime = Some(launch(attempt, &builtin, &client, launcher.as_ref())),
+                TaskEffect::Launch { attempt } => {
+                    runtime = Some(launch(attempt, &builtin, &client, files.clone(), launcher.as_ref()))
+                }
                 TaskEffect::Connector { attempt, message } => {
                     let runtime = runtime.as_ref().filter(|runtime| runtime.attempt == attempt);
                     let _ = runtime.map(|runtime| runtime.outbox.send(message));
@@ -147,6 +170,7 @@ fn launch(
     attempt: u32,
     builtin: &Builtin,
     client: &(tidelog_client::Config, Security),
+    files: Option<Arc<FileAccess>>,
     launcher: Option<&Launcher>,
 ) -> Runtime {
     let ((outbox, inbox), (sender, replies)) = (mpsc::unbounded_channel(), mpsc::channel(REPLIES_MAX));
@@ -155,16 +179,20 @@ fn launch(
         Some(launcher) => launcher(builtin, channels),
         None => Some(channels),
     };
-    Runtime { attempt, outbox, replies, task: unlaunched.map(|channels| spawn(builtin, channels)) }
+    Runtime { attempt, outbox, replies, task: unlaunched.map(|channels| spawn(builtin, files, channels)) }
 }
 
-fn spawn(builtin: &Builtin, Attempt { client, security, inbox, replies: sender }: Attempt) -> JoinHandle<()> {
+fn spawn(
+    builtin: &Builtin,
+    files: Option<Arc<FileAccess>>,
+    Attempt { client, security, inbox, replies: sender }: Attempt,
+) -> JoinHandle<()> {
     if let Some(connector) = builtin.downcast_ref::<PluginConnector>() {
         tokio::spawn(plugin::run(connector.clone(), inbox, sender))
     } else if let Some(connector) = builtin.downcast_ref::<MirrorConnector>() {
         tokio::spawn(mirror::run(connector.clone(), (client, security), inbox, sender))
     } else {
-        let io = TaskIo { disk: Disk::new(builtin.file()), timeouts: builtin.retry_policy(), http: None };
+        let io = TaskIo { disk: Disk::new(builtin.file(), files), timeouts: builtin.retry_policy(), http: None };
         tokio::spawn(work((builtin.start(), io), inbox, sender))
     }
 }

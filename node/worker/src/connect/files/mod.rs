@@ -7,12 +7,14 @@ use std::fs::{self, File as Handle, Metadata, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::fs::{FlockOperation, XattrFlags, fgetxattr, flock, fsetxattr};
 use tidelog_connect::builtin::{File, FileInfo, FileResult, OpenedFile};
 use tidelog_spi::contract::Class;
 
+use super::file_access::FileAccess;
 use siblings::Siblings;
 use stdin::Stdin;
 
@@ -83,14 +85,23 @@ fn append_lines(mut handle: &Handle, bytes: &[u8]) -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct Disk {
     path: Option<PathBuf>,
+    /// Checked for each file that is opened, because a link can change, and the settings name no rotated file.
+    access: Option<Arc<FileAccess>>,
     handle: Option<Handle>,
     siblings: Siblings,
     stdin: Option<Stdin>,
 }
 
 impl Disk {
-    pub(super) fn new(path: Option<&str>) -> Self {
-        Self { path: path.map(PathBuf::from), handle: None, siblings: Siblings::default(), stdin: None }
+    pub(super) fn new(path: Option<&str>, access: Option<Arc<FileAccess>>) -> Self {
+        Self { path: path.map(PathBuf::from), access, handle: None, siblings: Siblings::default(), stdin: None }
+    }
+
+    fn check(&self, path: &Path, is_sink: bool) -> FileResult<()> {
+        self.access
+            .as_ref()
+            .map_or(Ok(()), |access| access.check(path, is_sink))
+            .map_err(|why| (Class::Config, why.to_string()))
     }
 
     fn classify(&self, action: &str, error: &io::Error) -> (Class, String) {
@@ -120,6 +131,7 @@ impl File for Disk {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             named => named.map_err(|error| self.classify("open", &error))?,
         };
+        self.check(path, false)?;
         if !metadata.is_file() {
             let name = path.display();
             return Err((
@@ -142,6 +154,7 @@ impl File for Disk {
 
     fn open_to_write(&mut self) -> FileResult<OpenedFile> {
         let Some(path) = &self.path else { return Ok(OpenedFile { length: 0, own: false }) };
+        self.check(path, true)?;
         let handle = OpenOptions::new().read(true).append(true).create(true).open(path);
         let handle = handle.map_err(|error| self.classify("open", &error))?;
         let length = handle.metadata().map_err(|error| self.classify("open", &error))?.len();
@@ -224,7 +237,7 @@ impl File for Disk {
     }
 
     fn read_sibling(&mut self, id: u64, at: u64, max_bytes: usize) -> FileResult<Option<Bytes>> {
-        self.siblings.read(id, at, max_bytes).map_err(|error| match error.kind() {
+        self.siblings.read(id, at, max_bytes, self.access.as_deref()).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 (Class::Data, format!("the gzip data is damaged ({error}): move this file out of its directory"))
             }

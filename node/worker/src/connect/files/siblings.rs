@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use tidelog_connect::builtin::FileInfo;
 
-use super::{directory_of, info, read_at};
+use super::{FileAccess, directory_of, info, read_at};
 
 /// How often a directory is listed at most while its files are being renamed.
 const LISTINGS_MAX: usize = 8;
@@ -82,9 +82,15 @@ impl Siblings {
     }
 
     /// Reads from the sibling with the inode number `id`. Returns `None` if there is none.
-    pub(super) fn read(&mut self, id: u64, at: u64, max_bytes: usize) -> io::Result<Option<Bytes>> {
+    pub(super) fn read(
+        &mut self,
+        id: u64,
+        at: u64,
+        max_bytes: usize,
+        access: Option<&FileAccess>,
+    ) -> io::Result<Option<Bytes>> {
         if self.open.as_ref().is_none_or(|(open, _)| *open != id) {
-            self.open = self.find(id)?.map(|content| (id, content));
+            self.open = self.find(id, access)?.map(|content| (id, content));
         }
         match &mut self.open {
             None => Ok(None),
@@ -93,10 +99,14 @@ impl Siblings {
         }
     }
 
-    fn find(&self, id: u64) -> io::Result<Option<Content>> {
+    fn find(&self, id: u64, access: Option<&FileAccess>) -> io::Result<Option<Content>> {
         for _ in 0..LISTINGS_MAX {
             let Some((name, _)) = self.stable_listing()?.into_iter().find(|(_, it)| it.ino() == id) else { break };
-            match Handle::open(self.resolved.with_file_name(&name)) {
+            let path = self.resolved.with_file_name(&name);
+            if let Some(Err(why)) = access.map(|access| access.check(&path, false)) {
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+            }
+            match Handle::open(path) {
                 Ok(handle) if handle.metadata()?.ino() == id => {
                     let is_gzip = Path::new(&name).extension().is_some_and(|extension| extension == "gz");
                     return Ok(Some(if is_gzip {

@@ -1,5 +1,5 @@
-//! Runs a plugin's own `validate` and `check_offset` in a short-lived process, before a REST request reaches the
-//! worker. A check that is slow or crashes affects only its request.
+//! Checks a connector's paths, and runs a plugin's own `validate` and `check_offset` in a short-lived process, before a
+//! REST request reaches the worker. A check that is slow or crashes affects only its request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,8 @@ use super::class::PluginConnector;
 use super::connection::{Connection, Event, unexpected};
 use super::failure::Failure;
 use super::log::clip;
+use crate::connect::file_access::FileAccess;
+use crate::host::run_blocking;
 
 /// The most checks that run at once.
 const PROCESSES_MAX: usize = 8;
@@ -30,12 +32,13 @@ pub(in crate::connect) type CheckQueries = mpsc::UnboundedReceiver<Query>;
 pub(in crate::connect) struct Checker {
     queries: mpsc::UnboundedSender<Query>,
     slots: Arc<Semaphore>,
+    files: Option<Arc<FileAccess>>,
 }
 
 impl Checker {
-    pub(in crate::connect) fn new() -> (Self, CheckQueries) {
+    pub(in crate::connect) fn new(files: Option<Arc<FileAccess>>) -> (Self, CheckQueries) {
         let (queries, receiver) = mpsc::unbounded_channel();
-        (Self { queries, slots: Arc::new(Semaphore::new(PROCESSES_MAX)) }, receiver)
+        (Self { queries, slots: Arc::new(Semaphore::new(PROCESSES_MAX)), files }, receiver)
     }
 
     /// Passes a request to `submit`, unless its connector rejects it.
@@ -45,8 +48,12 @@ impl Checker {
         submit: impl FnOnce(RestRequest) -> F,
     ) -> RestResponse {
         let Some(check) = self.required(&request).await else { return submit(request).await };
-        let Some(connector) = check.connector().downcast_ref() else { return submit(request).await };
-        let finding = self.run(connector, check.offsets()).await;
+        let violations = self.violations(&check).await;
+        // A plugin may open its files in order to validate them.
+        let finding = match check.connector().downcast_ref() {
+            Some(connector) if violations.is_empty() => self.run(connector, check.offsets()).await,
+            _ => Finding::Settings(violations),
+        };
         match check.admit(request, &finding) {
             Ok(request) => {
                 let mut response = submit(request).await;
@@ -55,6 +62,12 @@ impl Checker {
             }
             Err(rejection) => rejection,
         }
+    }
+
+    async fn violations(&self, check: &ExternalCheck) -> Vec<(String, String)> {
+        let Some(files) = self.files.clone() else { return Vec::new() };
+        let (settings, is_sink) = (check.settings().clone(), check.connector().is_sink());
+        run_blocking(move || files.violations(&settings, is_sink)).await
     }
 
     async fn required(&self, request: &RestRequest) -> Option<ExternalCheck> {
