@@ -17,6 +17,7 @@ pub(crate) enum Subject {
     Brokers,
     InternalTopic,
     Topics,
+    Services,
     Configs,
     Retention,
     Groups,

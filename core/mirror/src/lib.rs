@@ -18,6 +18,7 @@ mod context;
 mod formats;
 mod heartbeat;
 mod naming;
+mod services;
 mod setup;
 mod source;
 mod task;

@@ -56,13 +56,14 @@ def test_secure_target(kafka, certificates, broker, names_target):
     broker.produce(name, range(3))
     allow(kafka, USER, "All", "--topic", f"{name}.{name}")
     target = {"target.cluster.bootstrap.servers": kafka.secure_address, **login(certificates, "target.cluster.")}
-    with Worker(kafka.secure_address, login(certificates, "")) as worker:
+    with Worker(kafka.secure_address, login(certificates, "") | {"tidelog.rest.auth": "none"}) as worker:
         worker.create("m", config("Source", broker.address, name, target if names_target else {}))
         assert len(kafka.consume(f"{name}.{name}", 3)) == 3
 
 
 def test_acls_are_copied_without_the_right_to_write(kafka):
     name = unique()
+    kafka.create_topic(name)
     allow(kafka, "owner", "All", "--topic", name)
     allow(kafka, "writer", "Write", "--topic", name)
     allow(kafka, "other", "Read", "--topic", f"{name}-other")

@@ -87,7 +87,13 @@ const COMMON: &[Key] = &[
 ];
 
 const READING: &[Key] = &[
-    Key::new("topics", Type::List, High, "Names or regular expressions of the source topics.").or(".*"),
+    Key::new(
+        "topics",
+        Type::List,
+        High,
+        "Names or regular expressions of the source topics. Only its exact name selects the topic of a service.",
+    )
+    .or(".*"),
     Key::new("topics.exclude", Type::List, High, "The topics to leave out.").or(r"mm2.*\.internal,.*\.replica,__.*"),
     former_name("topics.blacklist"),
     fixed_class("topic.filter.class", "org.apache.kafka.connect.mirror.DefaultTopicFilter"),
@@ -125,7 +131,10 @@ const SOURCE: &[Key] = &[
              set.",
     )
     .or("target"),
-    flag("sync.topic.acls.enabled", "Whether to copy the ACLs of the topics, except the right to write."),
+    flag(
+        "sync.topic.acls.enabled",
+        "Whether to copy the ACLs of the topics, except the right to write, and to remove the copies of revoked ones.",
+    ),
     seconds("sync.topic.acls.interval.seconds", "600"),
     Key::new("offset.lag.max", Type::Long, Low, "The maximum number of records between two offset syncs.").or("100"),
     flag("heartbeats.replication.enabled", "Whether to copy heartbeat topics, whatever the topic filter."),

@@ -4,6 +4,9 @@ mod client;
 mod filter;
 mod keys;
 
+use std::collections::BTreeMap;
+
+use tidelog_client::Topic;
 use tidelog_config::{ConfigErrors, Reader};
 use tidelog_connect::Settings;
 use tidelog_protocol::time::Duration;
@@ -12,6 +15,7 @@ pub(crate) use self::client::{ClientConfigs, Role};
 use self::filter::Filter;
 pub(crate) use self::keys::Kind;
 use crate::naming::Naming;
+use crate::services::is_service_topic;
 
 const INT_MAX: i64 = i32::MAX as i64;
 /// An interval of 0 would otherwise be a busy loop.
@@ -23,6 +27,8 @@ pub(crate) struct Config {
     pub(crate) naming: Naming,
     pub(crate) clients: ClientConfigs,
     pub(crate) topics: Filter,
+    /// The entries of `topics`.
+    listed_topics: Vec<String>,
     pub(crate) groups: Filter,
     pub(crate) topic_configs: Filter,
     pub(crate) replicas: i16,
@@ -57,6 +63,7 @@ impl Config {
             is_enabled: settings.flag("enabled"),
             clients: ClientConfigs::read(kind, settings),
             topics: Filter::read(settings, "topics", true),
+            listed_topics: settings.list("topics").into_iter().map(str::to_owned).collect(),
             groups: Filter::read(settings, "groups", true),
             topic_configs: Filter::read(settings, "config.properties", false),
             replicas: replicas(settings, "replication.factor"),
@@ -97,13 +104,23 @@ impl Config {
         [&self.topics, &self.groups, &self.topic_configs].into_iter().find_map(Filter::failure)
     }
 
-    /// Returns whether a topic of the source cluster is copied.
-    pub(crate) fn mirrors(&self, topic: &str) -> bool {
-        self.selects(topic) && !self.would_overwrite_worker(topic)
+    /// Returns whether a topic is copied. `source` has all topics of its cluster.
+    pub(crate) fn mirrors(&self, topic: &str, source: &BTreeMap<String, Topic>) -> bool {
+        self.selects(topic) && self.objection(topic, source).is_none()
     }
 
-    pub(crate) fn would_overwrite_worker(&self, topic: &str) -> bool {
-        !self.worker_topics.is_empty() && self.worker_topics.contains(&self.naming.target_topic(topic))
+    /// Returns why a topic is left out even if the settings select it.
+    pub(crate) fn objection(&self, topic: &str, source: &BTreeMap<String, Topic>) -> Option<&'static str> {
+        if !self.worker_topics.is_empty() && self.worker_topics.contains(&self.naming.target_topic(topic)) {
+            return Some("its copy would be an internal topic of this worker");
+        }
+        let is_left_out = is_service_topic(topic, source) && !self.names(topic);
+        is_left_out.then_some("it holds the state of a service: to copy it, add its exact name to topics")
+    }
+
+    /// Returns whether `topics` has the very name of a topic, and not only a pattern for it.
+    pub(crate) fn names(&self, topic: &str) -> bool {
+        self.listed_topics.iter().any(|listed| listed == topic)
     }
 
     /// Returns whether the settings ask for a copy of a topic.

@@ -2,6 +2,7 @@
 
 mod acls;
 mod configs;
+mod copied_acls;
 mod limits;
 pub(crate) mod offsets;
 mod origin;
@@ -38,7 +39,7 @@ impl Source {
     pub(crate) fn new(offsets: &SourceOffsets, cx: &mut Context) -> Result<Self, Error> {
         Ok(Self {
             topics: TopicSync::new(&cx.config),
-            acls: AclSync::new(cx),
+            acls: AclSync::new(offsets, cx),
             reader: Reader::new(offsets, cx)?,
             syncs: SyncWriter::default(),
             progress_check: Timer::new(Some(PROGRESS_CHECK_INTERVAL)),

@@ -4,7 +4,7 @@
 //! silently: a position that the source no longer has is data loss. If the source was truncated, the reader continues
 //! where its log diverges, and the target keeps its copies of the lost records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_client::{Assignment, Consumed, OffsetSpec, Operation, Outcome, Progress};
@@ -22,8 +22,9 @@ use super::syncs::SyncWriter;
 use super::topics::{Route, Routes};
 use crate::clients::{Call, Error, has_code};
 use crate::config::{Config, Role};
-use crate::context::Context;
+use crate::context::{Context, Subject};
 use crate::formats::datum;
+use crate::services::is_worker_record;
 
 /// A smaller record is assumed to fit into any topic.
 const LARGE_RECORD_BYTES: u64 = 1024;
@@ -54,6 +55,8 @@ pub(super) struct Reader {
     last_sent: BTreeMap<String, (Arc<Route>, u64)>,
     /// The source topics whose route was dropped until their target topic accepts their next record.
     raises: Vec<(String, Raise)>,
+    /// The source topics in which the records of Connect workers were left out.
+    worker_topics: BTreeSet<String>,
 }
 
 impl Reader {
@@ -76,7 +79,14 @@ impl Reader {
             }
         }
         cx.clients.send(Role::Consumer, Operation::SetIsolationLevel { level: cx.config.clients.isolation });
-        Ok(Self { routes: Routes::new(), cursors, poll: None, last_sent: BTreeMap::new(), raises: Vec::new() })
+        Ok(Self {
+            routes: Routes::new(),
+            cursors,
+            poll: None,
+            last_sent: BTreeMap::new(),
+            raises: Vec::new(),
+            worker_topics: BTreeSet::new(),
+        })
     }
 
     pub(super) fn take_raises(&mut self) -> Vec<(String, Raise)> {
@@ -138,8 +148,9 @@ impl Reader {
     /// Handles a completed poll. Returns whether it has dropped a route, whose topic must then be checked.
     pub(super) fn receive(&mut self, syncs: &mut SyncWriter, cx: &mut Context) -> Result<bool, Error> {
         match cx.clients.take(&mut self.poll) {
-            Some(Ok(Outcome::Polled { records, progress })) => {
+            Some(Ok(Outcome::Polled { mut records, progress })) => {
                 cx.clients.limits().is_reached(WorkLimit::MirrorPollRecords, records.len());
+                self.remove_worker_records(&mut records, cx);
                 let routes = self.routes.len();
                 let mut batch = self.copy(records, syncs, cx);
                 batch.extend(progress.into_iter().filter_map(|progress| self.skip_to(progress, cx)));
@@ -158,6 +169,18 @@ impl Reader {
             Some(Ok(_)) | None => {}
         }
         Ok(false)
+    }
+
+    fn remove_worker_records(&mut self, records: &mut Vec<Consumed>, cx: &mut Context) {
+        let known = self.worker_topics.len();
+        let removed = records.extract_if(.., |record| is_worker_record(record) && !cx.config.names(&record.topic));
+        self.worker_topics.extend(removed.map(|record| record.topic));
+        if self.worker_topics.len() > known {
+            let describe = |topic| {
+                format!("topic {topic} is mirrored without the state of Connect workers: add it to topics.exclude")
+            };
+            cx.report(Subject::Services, &Vec::from_iter(self.worker_topics.iter().map(describe)));
+        }
     }
 
     fn copy(&mut self, mut records: Vec<Consumed>, syncs: &mut SyncWriter, cx: &Context) -> Vec<SourceRecord> {

@@ -125,7 +125,7 @@ pub(super) struct TopicSync {
     /// The topics whose last check has failed, with the reason.
     failed: BTreeMap<String, String>,
     histories: BTreeMap<String, History>,
-    /// The topics that are left out because of the worker, and have been logged.
+    /// The topics that are left out although the settings select them, and have been logged.
     left_out: BTreeSet<String>,
 }
 
@@ -207,11 +207,9 @@ impl TopicSync {
 
     fn log_left_out(&mut self, source: &Cluster, cx: &mut Context) {
         for name in source.topics.keys() {
-            let is_left_out = cx.config.would_overwrite_worker(name) && cx.config.selects(name);
-            if is_left_out && cx.owns(name, 0) && self.left_out.insert(name.clone()) {
-                cx.warn(format!(
-                    "topic {name} is not mirrored, because its copy would be an internal topic of this worker"
-                ));
+            let Some(why) = cx.config.objection(name, &source.topics) else { continue };
+            if cx.config.selects(name) && cx.owns(name, 0) && self.left_out.insert(name.clone()) {
+                cx.warn(format!("topic {name} is not mirrored, because {why}"));
             }
         }
     }
@@ -224,7 +222,7 @@ impl TopicSync {
         if cx.config.refresh_topics.is_none() && self.frozen.is_none() {
             self.frozen = Some(source.topics.values().map(|it| (it.name.clone(), it.partitions.len())).collect());
         }
-        for (name, topic) in source.topics.iter().filter(|(name, _)| cx.config.mirrors(name)) {
+        for (name, topic) in source.topics.iter().filter(|(name, _)| cx.config.mirrors(name, &source.topics)) {
             let limit = self.frozen.as_ref().map_or(usize::MAX, |frozen| frozen.get(name).copied().unwrap_or(0));
             let partitions = topic.partitions.len().min(limit) as i32;
             // Cluster ids do not show this, because container images give many clusters the same one.

@@ -12,6 +12,7 @@ mod support {
 mod faults;
 mod network;
 mod process;
+mod protection;
 mod scenarios;
 mod settings;
 mod world;

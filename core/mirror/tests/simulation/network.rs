@@ -6,6 +6,7 @@ use tidelog_client::{Effect, Input};
 use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::rng::Rng;
+use tidelog_protocol::security::ANONYMOUS;
 use tidelog_protocol::time::Now;
 
 use crate::support::test_cluster::TestCluster;
@@ -29,6 +30,8 @@ impl Network {
         let mut clusters = [1, 2].map(|number| {
             let mut cluster = TestCluster::empty(1);
             cluster.checks_invariants = false;
+            cluster.settings.security.authorizer = true;
+            cluster.settings.security.super_users.insert(ANONYMOUS.to_owned());
             cluster.directories.insert(NodeId(1), DirectoryId([number; 16]));
             if usize::from(number) == TARGET + 1 {
                 cluster.newest.insert(NodeId(1), target_level);

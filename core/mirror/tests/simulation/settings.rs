@@ -13,6 +13,8 @@ fn invalid_settings_are_refused_by_name() {
         "replication.policy.class=com.example.IdentityReplicationPolicy",
         "topic.filter.class=com.example.Filter",
         "topics=(",
+        "topic=orders",
+        "topic.exclude=secrets",
         "topics.blacklist=(",
         "source.cluster.alias=a/b",
         "source.cluster.bootstrap.servers=",
@@ -34,8 +36,8 @@ fn invalid_settings_are_refused_by_name() {
 
 #[test]
 fn only_misspelled_settings_are_reported_as_unknown() {
-    let (_, notes) = connector("Source", "source.cluster.security.protocol=SSL topic.exclude=a").unwrap();
-    assert!(matches!(&notes[..], [note] if note.contains("did you mean topics.exclude")), "{notes:?}");
+    let (_, notes) = connector("Source", "source.cluster.security.protocol=SSL replication.facter=1").unwrap();
+    assert!(matches!(&notes[..], [note] if note.contains("did you mean replication.factor")), "{notes:?}");
 }
 
 #[test]
