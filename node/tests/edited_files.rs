@@ -42,11 +42,11 @@ fn worker_reads_connector_and_provider_files_from_windows() {
 #[test]
 fn misspelled_keys_get_a_warning_with_the_nearest_key() {
     let mut worker = Worker::new("offset.flush.intreval.ms=1\nproducer.linger_ms=1");
-    worker.write("server.properties", "log.retention.hour=-1\nretention.ms=-1\nnum.io.threads=8");
+    worker.write("server.properties", "num.partition=2\nsegment.bytes=2000000\nnum.io.threads=8");
     let config = r#"{"connector.class": "FileStreamSink", "topics": "t", "task.max": 2}"#;
     worker.write("a.json", format!(r#"{{"name": "a", "initialState": "PAUSED", "config": {config}}}"#));
     worker.start(&["a.json", "--config-file", "server.properties"]);
-    let broker = ["log.retention.hours", "log.retention.ms"];
+    let broker = ["num.partitions", "log.segment.bytes"];
     for key in ["offset.flush.interval.ms", "producer.linger.ms", "tasks.max", "initial_state"].iter().chain(&broker) {
         assert!(worker.logged(&format!("did you mean {key}?")).contains("WARN"), "{key}");
     }

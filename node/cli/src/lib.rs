@@ -35,6 +35,7 @@ mod rest_proxy;
 mod rest_service;
 mod risks;
 mod schema;
+mod scrape_login;
 mod services;
 mod signals;
 mod sql;

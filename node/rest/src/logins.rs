@@ -111,8 +111,8 @@ impl Logins {
         Ok(self.login(&session, caller, authorization))
     }
 
-    /// Returns whether a caller whom the guard has admitted may see the metrics that name topics and groups. A Kafka user
-    /// needs Describe on the cluster, with which it could list all of them.
+    /// Returns whether a caller whom the guard has admitted may see the metrics that name topics and groups. A Kafka
+    /// user needs Describe on the cluster, with which it could list all of them.
     pub async fn may_see_names(&self, address: IpAddr, authorization: Option<&[u8]>) -> bool {
         let check = async {
             let Ok(session) = self.find(address, authorization).await else { return false };

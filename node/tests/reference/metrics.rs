@@ -2,7 +2,7 @@
 
 use tidelog_broker::broker::Metrics;
 use tidelog_server::metrics::METRICS;
-use tidelog_service::metrics::Metric;
+use tidelog_service::metrics::{Metric, WITHHELD};
 use tidelog_worker::metrics as connect;
 
 use super::{Page, code, escape};
@@ -17,7 +17,8 @@ fn metrics_page_is_current() {
     page.block(
         "A broker serves health checks and metrics over HTTP on `--admin-listen HOST:PORT`, which is 127.0.0.1:9080 by \
          default in a single-node cluster. These routes have no authentication, unless the port requires \
-         [client certificates](../operate/tls.md#http-ports). \
+         [client certificates](../operate/tls.md#http-ports). On a secured broker, series with names need \
+         [a login](../operate/monitoring.md#metrics-with-names). \
          [Monitoring](../operate/monitoring.md#what-to-alert-on) lists what to alert on.",
     );
     page.block("```sh\ntidelog node --admin-listen 127.0.0.1:9644 &\ncurl http://127.0.0.1:9644/metrics\n```");
@@ -45,6 +46,8 @@ fn metrics_page_is_current() {
         page.block(format!("### {heading}"));
         table(&mut page, metrics);
     }
+    page.block("The admin port, the schema registry, the REST proxy and the SQL server add this to every scrape:");
+    table(&mut page, &[WITHHELD]);
     page.block("### Connect");
     page.block(
         "A [Connect worker](../connect/worker.md#metrics) serves these metrics at `/metrics` on its REST listener. If \

@@ -162,8 +162,8 @@ fn intended_protection<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     if name.starts_with("listener.name.") { misspelled(name, &security) } else { nearest(name, &security) }
 }
 
-/// Adds the other misspelled keys to the errors of a failed start, because they may be its cause. Other unknown keys are
-/// left out: they can be the lines of an inline private key that lack a final `\`.
+/// Adds the other misspelled keys to the errors of a failed start, because they may be its cause. Other unknown keys
+/// are left out: they can be the lines of an inline private key that lack a final `\`.
 pub fn add_misspelled(unused: &[String], errors: &mut ConfigErrors) {
     let known = startup::kafka_names();
     for key in unused.iter().filter(|key| !known.contains(&key.as_str()) && intended_protection(key, &known).is_none())

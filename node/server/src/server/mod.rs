@@ -53,6 +53,7 @@ use crate::net::{ClientSocket, Port};
 use crate::options::{Options, resolve};
 use crate::peer;
 use crate::peer_settings::{Contacts, PeerSettings};
+use crate::record::Recorder;
 use crate::server::access::{ClientAccess, endpoints};
 use crate::server::disk_monitor::{SpaceMonitor, TimedReport};
 use crate::server::driver_thread::drive;
@@ -224,10 +225,7 @@ pub fn start_with(options: &Options, parts: Parts<'_>) -> Result<Server, StartEr
     start_store(has_store, network.store, &directory, &inbox, &mut driver).map_err(thread_error)?;
     let audit = access.audit.as_ref().map(|file| Arc::clone(&file.queue));
     driver.set_security(Arc::clone(&access.users), audit.clone());
-    if let Some(mut recorder) = recorder {
-        recorder.forbids_verifiers = !network.access.record_verifiers;
-        driver.record(recorder);
-    }
+    start_recording(recorder, network.access.record_verifiers, &mut driver);
     let driver = std::thread::Builder::new().name("driver".to_owned()).spawn(move || drive(driver, &messages));
     let driver = driver.map_err(thread_error)?;
     let runtime = runtime::Builder::new_multi_thread().enable_all().build().map_err(thread_error)?;
@@ -294,6 +292,13 @@ fn broker_config(
     options.config(directory.directory(), &listeners[0].advertised, settings)
 }
 
+fn start_recording(recorder: Option<Recorder>, allows_verifiers: bool, driver: &mut Driver) {
+    if let Some(mut recorder) = recorder {
+        recorder.forbids_verifiers = !allows_verifiers;
+        driver.record(recorder);
+    }
+}
+
 fn start_store(
     has_store: bool,
     config: Option<StoreConfig>,
@@ -354,7 +359,7 @@ impl Server {
         self.worker.get_or_init(|| worker);
     }
 
-    /// Whether the broker has ACLs, or admits no client without a login. Its HTTP ports must then not be open by default.
+    /// Whether the broker has ACLs, or admits no client without a login. Its HTTP ports then need a login too.
     pub fn restricts_clients(&self) -> bool {
         self.scrape_login.is_some()
     }

@@ -9,6 +9,9 @@ use tidelog_testkit::{Command, Scratch, eventually, free_address};
 use crate::common::broker_process::{AUTHORIZER_FLAGS, BrokerProcess, TIERED_FLAG, binary, http};
 use crate::common::snapshot::{assert_flags, check_keys, content_lines, steps};
 
+/// These steps get a broker of their own, because one with ACLs withholds some metrics.
+const ACL_STEP: &str = "tidelog acl ";
+
 /// The input files of the steps.
 const FILES: [(&str, &str); 12] = [
     ("source.txt", "one\ntwo\n"),
@@ -36,13 +39,13 @@ fn assert_outputs(flags: &str, snapshot: &str) {
     for (name, content) in FILES {
         fs::write(scratch.join(name), content).expect("the directory is writable");
     }
-    let broker = BrokerProcess::spawn(scratch.path(), &format!("{AUTHORIZER_FLAGS} {flags}")).ready();
+    let broker = BrokerProcess::spawn(scratch.path(), flags).ready();
     assert_steps(&broker, snapshot);
 }
 
 fn assert_steps(broker: &BrokerProcess, snapshot: &str) {
     let cluster = broker.json("cluster status").remove(0)["cluster"].take();
-    for (step, keys) in steps(snapshot) {
+    for (step, keys) in steps(snapshot).into_iter().filter(|(step, _)| !step.starts_with(ACL_STEP)) {
         let step = step.replace("{cluster}", cluster.as_str().expect("the cluster has an id"));
         // Some keys appear only after a connector or a query has made progress.
         eventually(|| {
@@ -55,6 +58,17 @@ fn assert_steps(broker: &BrokerProcess, snapshot: &str) {
 #[test]
 fn released_json_keys_and_routes_exist() {
     assert_outputs("--connect worker.properties", include_str!("../../released/outputs.txt"));
+}
+
+#[test]
+fn released_json_keys_of_acl_commands_exist() {
+    let scratch = Scratch::new();
+    let broker = BrokerProcess::spawn(scratch.path(), AUTHORIZER_FLAGS).ready();
+    for (step, keys) in steps(include_str!("../../released/outputs.txt")) {
+        if step.starts_with(ACL_STEP) {
+            assert_eq!(broker.step(&step).and_then(|output| check_keys(&output, &keys)), Ok(()), "{step}");
+        }
+    }
 }
 
 #[test]
