@@ -1,9 +1,11 @@
 //! The settings of the source.
 
+use std::net::IpAddr;
+
 use tidelog_connectors_common::settings::{
-    Checked, Compatibility, ConfigError, boolean, list, long, password, reader, string, with_keys,
+    Checked, Compatibility, ConfigError, Reader, boolean, list, long, password, reader, string, with_keys,
 };
-use tidelog_connectors_common::tls::TlsSettings;
+use tidelog_connectors_common::tls::{ClientAuth, TlsSettings};
 use tidelog_connectors_common::topic;
 use tidelog_sdk::{Config, Descriptor};
 
@@ -13,13 +15,23 @@ use crate::security;
 
 /// Also applies to larger values, because the Java connector's default is the largest `long`.
 const CHUNK_BYTES_MAX: u64 = 1 << 30;
+const ALLOW_ANONYMOUS: &str = "tidelog.allow.anonymous";
 const COMPATIBILITY: Compatibility =
     Compatibility { ignored: &["fluentd.worker.pool.size", "fluentd.counter.enabled"], fixed: &[], refused: &[] };
 
 pub(super) fn descriptor() -> Descriptor {
     let keys = [
         long("fluentd.port", 24224, "The port to listen on."),
-        string("fluentd.bind", "The address to listen on.").default_value("0.0.0.0"),
+        string(
+            "fluentd.bind",
+            "The address to listen on. The default is 0.0.0.0 if senders need a key or a certificate, and \
+             otherwise 127.0.0.1.",
+        ),
+        boolean(
+            ALLOW_ANONYMOUS,
+            false,
+            "Whether fluentd.bind may be an address other than loopback although senders need no key or certificate.",
+        ),
         string(
             "kafka.topic",
             "The topic for all events. By default it is the tag, in which characters that a topic cannot have become \
@@ -74,8 +86,11 @@ impl ListenerConfig {
         };
         let users = config.list("fluentd.users").into_iter().filter_map(|entry| config.ok(user(entry))).collect();
         let size = |key| config.number(key, 0..=i32::MAX as u32);
+        let tls = security::read_tls(config);
+        let security = security::read_handshake(config, users);
+        let needs_certificate = tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
         config.finish(Self {
-            host: config.required("fluentd.bind").trim_matches(['[', ']']).to_owned(),
+            host: host(config, security.is_some() || needs_certificate),
             port: config.number("fluentd.port", 1..=u16::MAX),
             backlog: size("fluentd.backlog"),
             send_buffer: size("fluentd.send.buffer.bytes"),
@@ -83,10 +98,26 @@ impl ListenerConfig {
             keep_alive: config.flag("fluentd.keep.alive.enabled"),
             no_delay: config.flag("fluentd.tcp.no.delay.enabled"),
             chunk_bytes_max: config.number("fluentd.chunk.size.limit", 1..=u64::MAX).min(CHUNK_BYTES_MAX) as usize,
-            tls: security::read_tls(config),
-            security: security::read_handshake(config, users),
+            tls,
+            security,
         })
     }
+}
+
+/// Reads the address to listen on. A sender can write to any topic that the worker can.
+fn host(config: &Reader<'_>, authenticates: bool) -> String {
+    let default = if authenticates { "0.0.0.0" } else { "127.0.0.1" };
+    let host = config.get("fluentd.bind").unwrap_or(default).trim_matches(['[', ']']);
+    let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let allows_anonymous = config.flag(ALLOW_ANONYMOUS);
+    if !is_loopback && !authenticates && !allows_anonymous {
+        let why = format!(
+            "{host} would let other hosts write to topics without a login: set fluentd.shared.key or \
+             fluentd.ssl.client.auth=required, or {ALLOW_ANONYMOUS}=true to allow this"
+        );
+        config.fail("fluentd.bind", why);
+    }
+    host.to_owned()
 }
 
 /// How events become records.
@@ -107,5 +138,27 @@ impl Mapping {
             tag_header: config.get("fluentd.tag.header").map(str::to_owned),
             schemas: config.flag("fluentd.schemas.enable").then(|| Schemas::new(map_fields)),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_hosts_need_a_login_or_a_choice() {
+        let host = |values: &[(&str, &str)]| {
+            ListenerConfig::read(&tidelog_sdk::testing::config(&descriptor(), values)).ok().map(|config| config.host)
+        };
+        let (any, tls) = (("fluentd.bind", "0.0.0.0"), ("fluentd.transport", "tls"));
+        let key_store = ("fluentd.keystore.path", "server.pem");
+        assert_eq!(host(&[]).as_deref(), Some("127.0.0.1"));
+        assert_eq!(host(&[tls, key_store]).as_deref(), Some("127.0.0.1"));
+        assert_eq!(host(&[("fluentd.bind", "[::1]")]).as_deref(), Some("::1"));
+        assert_eq!(host(&[any]), None);
+        assert_eq!(host(&[any, (ALLOW_ANONYMOUS, "true")]).as_deref(), Some("0.0.0.0"));
+        assert_eq!(host(&[("fluentd.shared.key", "key")]).as_deref(), Some("0.0.0.0"));
+        let certificates = [("fluentd.ssl.truststore.location", "ca.pem"), ("fluentd.ssl.client.auth", "required")];
+        assert_eq!(host(&[[tls, key_store], certificates].concat()).as_deref(), Some("0.0.0.0"));
     }
 }
