@@ -123,8 +123,6 @@ def test_settings_that_match_nothing_are_reported_until_they_do(capture):
         {
             "schema.exclude.list": "no_schema",
             "table.include.list": "public.items,public.later",
-            "column.exclude.list": "items.name,public.items.id",
-            "column.mask.hash.v2.SHA-256.with.salt.pepper": "public.items.card",
             "message.key.columns": "public.items:id,number;public.orders:id",
             "snapshot.include.collection.list": "public.item",
             "replica.identity.autoset.values": "items:FULL",
@@ -134,14 +132,11 @@ def test_settings_that_match_nothing_are_reported_until_they_do(capture):
     for text in [
         "no_schema in schema.exclude.list",
         "public.later in table.include.list",
-        "items.name in column.exclude.list",
-        "public.items.card in column.mask.hash.v2.SHA-256 matches",
         "number in message.key.columns matches no column of public.items",
         "public.orders in message.key.columns",
         "public.item in snapshot.include.collection.list",
         "items in replica.identity.autoset.values",
         "signals in signal.data.collection",
-        "still have the excluded or masked columns public.items.id",
     ]:
         capture.wait_for_warning(text)
     capture.create({"table.include.list": "public.items,public.later"})
@@ -204,7 +199,7 @@ def test_renamed_table_with_hidden_columns_fails_the_task_until_the_patterns_mat
     capture.sql(ITEMS)
     capture.start({"column.exclude.list": "public.items.name"})
     capture.sql(insert(1, 1), "ALTER TABLE items RENAME TO goods", "INSERT INTO goods VALUES (2, 'secret')")
-    capture.worker.wait_for_trace("shop", "public.goods was renamed")
+    capture.worker.wait_for_trace("shop", "public.items.name in column.exclude.list matches no")
     capture.create({"column.exclude.list": "public.(items|goods).name"})
     capture.wait_for_progress("the topics lack the earlier rows of public.goods")
     assert {str(value["after"]) for value in capture.values(1, "goods")} == {"{'id': 2}"}

@@ -202,8 +202,15 @@ def test_each_column_that_rounds_is_named_once(db, broker, worker):
 @on("sqlite")
 def test_a_listed_field_that_matches_nothing_is_reported(db, broker, worker):
     broker.produce("t", [{"id": 1, "card": "x"}])
-    worker.create("out", db.sink() | SCHEMALESS | AUTOMATIC | {"field.exclude.list": "Card"})
-    expect_warning(worker, '"Card" in field.exclude.list')
+    worker.create("out", db.sink() | SCHEMALESS | AUTOMATIC | {"field.exclude.list": "iban"})
+    expect_warning(worker, '"iban" in field.exclude.list')
+
+
+@on("sqlite")
+def test_a_near_miss_of_an_excluded_field_stops_the_task(db, broker, worker):
+    broker.produce("t", [{"id": 1, "card": "x"}])
+    worker.create("out", db.sink() | SCHEMALESS | AUTOMATIC | DEAD_LETTERS | {"field.exclude.list": "Card"})
+    worker.wait_for_trace("out", 'does not hide the field "card"')
 
 
 @on("sqlite")

@@ -308,3 +308,10 @@ def test_replica_and_invisible_column_are_reported(db, worker):
         expect_warning(worker, 'omitting the invisible column "note"')
     finally:
         db("SET GLOBAL read_only = 0")
+
+
+@on("sqlite")
+def test_a_near_miss_of_an_excluded_table_stops_the_task(db, worker):
+    db("CREATE TABLE secrets (id int)", "INSERT INTO secrets VALUES (1)")
+    worker.create("in", db.source("bulk") | {"table.blacklist": "Secret"})
+    worker.wait_for_trace("in", "may be meant for secrets")

@@ -6,3 +6,5 @@ pub mod settings;
 pub mod status;
 pub mod tls;
 pub mod topic;
+
+pub use tidelog_config::near_miss;

@@ -8,6 +8,7 @@ use tidelog_sdk::{Error, Result};
 use crate::offset::Lsn;
 
 const TABLES: &str = "tables";
+const HIDDEN: &str = "hidden_columns";
 const SNAPSHOTS: &str = "snapshots";
 const PAUSED: &str = "snapshots_paused";
 const DEBEZIUM_SNAPSHOTS: &str = "incremental_snapshot_collections";
@@ -18,8 +19,18 @@ pub(crate) struct State {
     pub origin: Option<Origin>,
     /// An encoded `Coverage`.
     pub tables: Option<String>,
+    pub hidden: Option<HiddenColumns>,
     pub requests: Vec<Request>,
     pub is_paused: bool,
+}
+
+/// The columns that the settings hide, by identities that outlast a rename.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct HiddenColumns {
+    /// A hash of the patterns that selected them.
+    pub rules: u32,
+    /// The object id of each column's table, and its number there.
+    pub columns: Vec<(u32, i16)>,
 }
 
 /// Identifies a write-ahead log, and the part of it that the connector reads.
@@ -97,6 +108,7 @@ impl State {
         Ok(Self {
             origin,
             tables: offset[TABLES].as_str().map(str::to_owned),
+            hidden: offset[HIDDEN].as_str().map(serde_json::from_str).transpose().map_err(invalid)?,
             requests: requests.unwrap_or_default(),
             is_paused: offset[PAUSED] == true,
         })
@@ -109,6 +121,9 @@ impl State {
         };
         if let Some(tables) = &self.tables {
             fields.insert(TABLES.to_owned(), tables.as_str().into());
+        }
+        if let Some(hidden) = &self.hidden {
+            fields.insert(HIDDEN.to_owned(), serde_json::to_string(hidden)?.into());
         }
         if !self.requests.is_empty() {
             fields.insert(SNAPSHOTS.to_owned(), serde_json::to_string(&self.requests)?.into());
@@ -147,7 +162,8 @@ mod tests {
         };
         let cursor = Cursor { key: vec!["id int4".to_owned()], after: None, last: vec!["9".to_owned()], rows: 0 };
         let requests = vec![Request { oid: 3, is_new: true, cursor: Some(cursor), ..Request::default() }];
-        let state = State { origin: Some(origin), tables: Some("t".to_owned()), requests, is_paused: true };
+        let hidden = Some(HiddenColumns { rules: 1, columns: vec![(3, 2)] });
+        let state = State { origin: Some(origin), tables: Some("t".to_owned()), hidden, requests, is_paused: true };
         let fields = state.to_fields().unwrap();
         assert!(fields.values().all(|value| !value.is_object() && !value.is_array()));
         assert_eq!(State::parse(&fields.into()).unwrap(), state);

@@ -28,8 +28,10 @@ pub(crate) struct Definition {
     pub is_key_deferrable: bool,
     /// A generated column of the table's key that the stream omits.
     pub omitted_key: Option<String>,
-    /// Other qualified names under which settings may hide its columns: partitions, ancestors and former names.
+    /// Other qualified names under which settings may hide its columns: partitions, ancestors and renames.
     pub relatives: Vec<String>,
+    /// The columns that the settings hide only under a later name. Values omit them.
+    pub former_names: Vec<String>,
 }
 
 impl Definition {
@@ -85,7 +87,9 @@ impl Table {
         let (mut value, mut labels) = (Vec::new(), BTreeSet::new());
         for (index, column) in definition.columns.iter().enumerate() {
             let qualified = format!("{name}.{}", column.name);
-            if !format.sends(&name, &definition.relatives, &column.name)? {
+            if !format.sends(&name, &definition.relatives, &column.name)?
+                || definition.former_names.contains(&column.name)
+            {
                 continue;
             }
             let Some(kind) = Type::of(&column.sql_type, &format.modes) else {
@@ -105,6 +109,7 @@ impl Table {
             }
             value.push(field);
         }
+        check_key_is_visible(&definition, &name, format)?;
         let [key_fields, row] = [&key, &value].map(|fields| fields.iter().map(|field| field.schema.clone()).collect());
         let topic = format.table_topic(&definition.schema, &definition.name);
         let topic = schemas::rows(format, &topic, &name, key_fields, row);
@@ -252,6 +257,22 @@ impl Table {
         };
         self.value.iter().filter(|field| field.mask.is_none()).filter_map(entry).collect()
     }
+}
+
+/// Keys are never masked or cut, because different rows would get the same one.
+fn check_key_is_visible(definition: &Definition, name: &str, format: &Format) -> Result<()> {
+    if !format.chosen_key(name, definition.columns.iter().map(|column| &column.name))?.is_empty() {
+        return Ok(());
+    }
+    for column in definition.key_names() {
+        if format.hides(name, &definition.relatives, column)? || definition.former_names.contains(column) {
+            return Err(Error::config(format!(
+                "{name}.{column} is excluded or masked, but the keys of records would have it: choose the key in \
+                 message.key.columns, with this column only if keys may show it"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn key_columns(definition: &Definition, name: &str, format: &Format) -> Result<Vec<usize>> {

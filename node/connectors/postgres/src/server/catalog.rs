@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use tidelog_postgres_client::Connection;
-use tidelog_sdk::Result;
+use tidelog_sdk::{Error, Result};
 
 use super::session::select;
 use super::tables::{TableRow, key_index};
@@ -59,6 +59,10 @@ impl Catalog {
         let name = table.name.clone();
         let mut relation = Relation { oid: table.oid, schema, name, identity: b'n', columns: Vec::new() };
         let rows = columns(connection, table.oid)?;
+        // Only the names in the survey are known to expose no hidden column.
+        if format.hides_columns() && !rows.iter().map(|row| &row.name).eq(&table.columns) {
+            return Err(Error::retriable(format!("the columns of {} have changed", table.qualified())));
+        }
         let listed = table.column_list.as_ref();
         for row in rows.iter().filter(|row| listed.is_none_or(|names| names.contains(&row.name))) {
             let ColumnRow { type_oid, modifier, .. } = *row;
@@ -86,6 +90,7 @@ impl Catalog {
         }
         definition.relatives.sort_unstable();
         definition.relatives.dedup();
+        definition.former_names = former_names(relation, &rows, &definition.relatives, format)?;
         definition.is_key_deferrable = rows.iter().any(|row| row.is_key_deferrable);
         let is_omitted = |row: &&ColumnRow| relation.columns.iter().all(|column| column.name != row.name);
         let omitted = rows.iter().filter(|row| row.is_generated && row.key_position.is_some()).find(is_omitted);
@@ -169,7 +174,28 @@ impl Catalog {
     }
 }
 
-/// Returns the qualified names of a table's ancestors and partitions, if the settings need them. Unlike
+/// Returns the columns of a change that may have been renamed since, to a name that the settings hide.
+fn former_names(relation: &Relation, rows: &[ColumnRow], relatives: &[String], format: &Format) -> Result<Vec<String>> {
+    let table = format!("{}.{}", relation.schema, relation.name);
+    let mut names = Vec::new();
+    for (index, row) in rows.iter().enumerate() {
+        let is_new = !row.is_generated && relation.columns.iter().all(|column| column.name != row.name);
+        if !is_new || !format.withholds(&table, relatives, &row.name)? {
+            continue;
+        }
+        // The stream has no column numbers, and a dropped column shifts the positions.
+        for (position, column) in relation.columns.iter().enumerate() {
+            let is_gone = rows.iter().all(|other| other.name != column.name);
+            let may_be_same = is_gone && (position == index || column.type_oid == row.type_oid);
+            if may_be_same && !format.withholds(&table, relatives, &column.name)? {
+                names.push(column.name.clone());
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the current qualified names of a table, its ancestors and its partitions, if the settings need them. Unlike
 /// `pg_partition_tree`, this locks no table.
 fn relatives(connection: &mut Connection, table: u32, format: &Format) -> Result<Vec<String>> {
     if !format.hides_columns() {
@@ -181,7 +207,7 @@ fn relatives(connection: &mut Connection, table: u32, format: &Format) -> Result
         )
         SELECT nspname || '.' || relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
         WHERE c.oid IN (TABLE tree UNION SELECT relid::oid FROM pg_partition_ancestors({table}::oid))
-            AND c.oid <> {table} AND (relispartition OR relkind = 'p')
+            AND (c.oid = {table} OR relispartition OR relkind = 'p')
         ORDER BY 1"
     ))?;
     Ok(rows.into_iter().flatten().flatten().collect())

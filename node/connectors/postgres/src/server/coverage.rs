@@ -59,7 +59,7 @@ impl Differences<'_> {
     }
 }
 
-fn hash(text: &str) -> u32 {
+pub(super) fn hash(text: &str) -> u32 {
     let digest = Md5::digest(text);
     u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
 }

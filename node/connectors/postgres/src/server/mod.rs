@@ -6,6 +6,7 @@ mod catalog;
 mod chunks;
 mod coverage;
 mod guard;
+mod hiding;
 mod key_column;
 mod link;
 mod monitor;
@@ -107,6 +108,7 @@ impl Capture {
 
     /// Sends records until the queue closes or an error occurs.
     pub(crate) fn run(mut self, queue: &Queue) -> Result<()> {
+        hiding::check(&self.survey, &self.settings, &mut self.state)?;
         let mut chunk = Chunk::default();
         chunk.push(Item::State(self.state.to_fields()?));
         queue.send(chunk, &mut || Ok(()))?;
@@ -146,7 +148,7 @@ impl Capture {
 
     /// Creates the slot and takes the snapshot, as far as they are needed. Returns where the stream starts.
     fn take_snapshot(&mut self, queue: &Queue) -> Result<Offset> {
-        let Self { settings, connection, sql, .. } = self;
+        let Self { settings, connection, sql, state, .. } = self;
         let mut offset = self.start;
         let mut guard = Guard::for_snapshot(settings, queue, connection)?;
         connection.query(snapshot::BEGIN)?;
@@ -156,6 +158,7 @@ impl Capture {
         }
         if offset.is_in_snapshot {
             let survey = Survey::read(connection, settings)?;
+            hiding::check(&survey, settings, state)?;
             let mut tables = Vec::new();
             for table in survey.readable(settings) {
                 if settings.snapshot.tables.is_empty_or_matches(&table.qualified())? {

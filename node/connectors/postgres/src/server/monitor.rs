@@ -12,7 +12,7 @@ use super::coverage::{Coverage, Differences};
 use super::publication::{self, Repair};
 use super::session::scalar;
 use super::tables::{Survey, TableRow};
-use super::{audit, slot};
+use super::{audit, hiding, slot};
 use crate::settings::Settings;
 use crate::state::{Request, State};
 
@@ -79,6 +79,7 @@ impl<'a> Monitor<'a> {
             }
         }
         if has_changed {
+            hiding::check(&self.survey, self.settings, state)?;
             self.audit = Some(audit::findings(&self.survey, self.settings)?);
             self.update_coverage(connection, state)?;
         }
@@ -149,11 +150,6 @@ impl<'a> Monitor<'a> {
         }
         // The patterns that hide a table's columns may not match its new name.
         let may_expose = self.settings.format.hides_columns() && leaves.iter().any(|it| differences.is_renamed(it));
-        let has_unmatched = self.audit.iter().flatten().any(|it| it.ends_with("matches no SCHEMA.TABLE.COLUMN"));
-        if may_expose && has_unmatched {
-            let why = format!("{name} was renamed: correct the patterns that exclude or mask its columns");
-            return Err(Error::config(why));
-        }
         let mut oids = Vec::new();
         for leaf in leaves {
             if !is_empty(connection, leaf)? {

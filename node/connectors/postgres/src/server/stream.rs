@@ -9,6 +9,7 @@ use tidelog_sdk::{Error, Result};
 use super::backfill::Backfill;
 use super::catalog::Catalog;
 use super::guard::Guard;
+use super::hiding;
 use super::link::{Link, SILENCE_REPORTED};
 use super::monitor::Monitor;
 use super::origin::History;
@@ -189,6 +190,9 @@ impl Stream<'_> {
         let previous = self.decoder.definition(relation.oid);
         if self.settings.captures(&relation.schema, &relation.name)? {
             self.visibility.wait(&mut self.sql, self.decoder.xid())?;
+            if hiding::needs_survey(&self.monitor.survey, self.settings, relation) {
+                hiding::check(&Survey::read(&mut self.sql, self.settings)?, self.settings, &mut self.state)?;
+            }
             definition = Some(self.catalog.streamed(&mut self.sql, relation, previous, &self.settings.format)?);
         }
         if previous.zip(definition.as_ref()).is_some_and(|(old, new)| !old.key_names().eq(new.key_names())) {

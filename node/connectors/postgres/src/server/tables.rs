@@ -39,6 +39,8 @@ pub(super) struct TableRow {
     pub is_logged: bool,
     pub estimated_rows: f64,
     pub columns: Vec<String>,
+    /// The number of each column, which a rename does not change.
+    pub column_numbers: Vec<i16>,
     pub stored_columns: Vec<String>,
     pub virtual_columns: Vec<String>,
     /// The columns of the index from which records get their key.
@@ -255,6 +257,7 @@ fn tables_query(publication: &str, server_version: u32) -> String {
         ) ancestors
         CROSS JOIN LATERAL (
             SELECT coalesce(array_agg(attname ORDER BY attnum), '{{}}') AS columns,
+                coalesce(array_agg(attnum ORDER BY attnum), '{{}}') AS column_numbers,
                 coalesce(array_agg(attname) FILTER (WHERE attgenerated = 's'), '{{}}') AS stored_columns,
                 coalesce(array_agg(attname) FILTER (WHERE attgenerated = 'v'), '{{}}') AS virtual_columns,
                 coalesce(array_agg(attname ORDER BY array_position(k.columns, attnum))
@@ -275,6 +278,11 @@ fn tables_query(publication: &str, server_version: u32) -> String {
 /// Lists the first few tables for a message.
 pub(super) fn names<'a>(tables: impl IntoIterator<Item = &'a TableRow>) -> String {
     status::list(tables.into_iter().map(TableRow::qualified))
+}
+
+/// Returns the qualified names of the tables' columns.
+pub(super) fn columns<'a>(tables: impl Iterator<Item = &'a TableRow>) -> Vec<String> {
+    tables.flat_map(|table| table.columns.iter().map(|column| format!("{}.{column}", table.qualified()))).collect()
 }
 
 /// Returns a query for the `columns` of a table's key. The key is the primary key, or else the index of the replica

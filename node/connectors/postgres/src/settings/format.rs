@@ -108,6 +108,17 @@ impl Format {
         !self.columns.exclude.is_empty() || !self.masks.is_empty()
     }
 
+    /// Returns the lists of the columns to exclude, mask or truncate.
+    pub(crate) fn hiding_patterns(&self) -> impl Iterator<Item = &Patterns> {
+        [&self.columns.exclude].into_iter().chain(self.masks.iter().map(|(patterns, _)| patterns))
+    }
+
+    /// Returns whether one of the [`Self::hiding_patterns`] names the column.
+    pub(crate) fn withholds(&self, table: &str, relatives: &[String], column: &str) -> Result<bool> {
+        Ok(matches_column(&self.columns.exclude, table, relatives, column)?
+            || self.mask(table, relatives, column)?.is_some())
+    }
+
     /// Returns whether values have a column. The publication decides whether a row has the name of its partition or of
     /// an ancestor, so an exclusion under the name of any of these `relatives` counts.
     pub(crate) fn sends(&self, table: &str, relatives: &[String], column: &str) -> Result<bool> {

@@ -146,6 +146,10 @@ fn selection() -> Vec<Key> {
              column.mask.hash.v2.SHA-256.with.salt.SALT. Keys are not changed.",
         ),
         string("column.truncate.*", "Patterns of the columns to truncate in values, under column.truncate.to.N.chars."),
+        string(
+            super::OPTIONAL,
+            "The patterns of exclusions and masks that may match nothing, spelled as in their lists.",
+        ),
         string("message.prefix.include.list", "Patterns of the prefixes of logical messages to capture."),
         string("message.prefix.exclude.list", "Patterns of the prefixes of logical messages to omit."),
         list(

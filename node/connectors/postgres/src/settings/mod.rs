@@ -17,6 +17,7 @@ use tidelog_connectors_common::settings::{Checked, Reader, reader};
 use tidelog_postgres_client::{ChannelBinding, Options, ServerType, SslMode, quote_identifier};
 use tidelog_sdk::Config;
 
+pub(crate) const OPTIONAL: &str = "tidelog.optional.patterns";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const DAY: Duration = Duration::from_secs(86_400);
 /// The server cuts longer names.
@@ -30,6 +31,8 @@ pub(crate) struct Settings {
     pub snapshot: Snapshot,
     pub schemas: Filter,
     pub tables: Filter,
+    /// The patterns that hide data and may match nothing, as their lists spell them.
+    pub optional_patterns: Vec<String>,
     pub signal_table: Option<String>,
     pub heartbeat_interval: Option<Duration>,
     pub heartbeat_query: Option<String>,
@@ -106,6 +109,7 @@ impl Settings {
             snapshot: snapshot(config),
             schemas: Filter::read(config, "schema"),
             tables: Filter::read(config, "table"),
+            optional_patterns: patterns::split(config.get(OPTIONAL).unwrap_or_default()).map(str::to_owned).collect(),
             signal_table: owned(config, "signal.data.collection"),
             heartbeat_interval: duration(config, "heartbeat.interval.ms"),
             heartbeat_query: owned(config, "heartbeat.action.query"),

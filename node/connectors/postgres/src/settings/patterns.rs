@@ -42,7 +42,7 @@ impl Patterns {
         self.patterns.is_empty()
     }
 
-    pub(super) fn texts(&self) -> Vec<&str> {
+    pub(crate) fn texts(&self) -> Vec<&str> {
         self.patterns.iter().map(|(text, _)| text.as_str()).collect()
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rusqlite::limits::Limit;
 use rusqlite::types::ValueRef;
 use rusqlite::{CachedStatement, Connection, ErrorCode, OpenFlags};
 use tidelog_sdk::{Error, Result};
@@ -54,6 +55,8 @@ impl Sqlite {
         flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
         let failed = |error| classify(&options.path, &error);
         let connection = Connection::open_with_flags(&options.path, flags).map_err(failed)?;
+        // With ATTACH or VACUUM INTO, a query could use files that the worker has not checked.
+        connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 0).map_err(failed)?;
         connection.busy_timeout(options.busy_timeout).map_err(failed)?;
         connection.execute_batch(&options.pragmas).map_err(failed)?;
         Ok(Self { connection, path: options.path.clone() })

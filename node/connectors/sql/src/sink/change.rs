@@ -67,17 +67,19 @@ pub(super) struct Unreadable {
     pub(super) reason: String,
     /// Whether a wrong setting would cause this for every record.
     pub(super) suggests_config: bool,
+    /// Whether the record has a field that was probably meant to be excluded, which must stop the task.
+    pub(super) exposes_data: bool,
 }
 
 impl Unreadable {
     fn by_config(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), suggests_config: true }
+        Self { reason: reason.into(), suggests_config: true, exposes_data: false }
     }
 }
 
 impl From<String> for Unreadable {
     fn from(reason: String) -> Self {
-        Self { reason, suggests_config: false }
+        Self { reason, suggests_config: false, exposes_data: false }
     }
 }
 
@@ -124,6 +126,9 @@ impl<'a> Change<'a> {
         };
         let mut key = read_key(record, key_schema, &mut values, settings)?;
         let filter = &settings.value_fields;
+        if let Some(reason) = filter.near_miss(&record.topic, values.iter().map(|field| &*field.name)) {
+            return Err(Unreadable { reason, suggests_config: false, exposes_data: true });
+        }
         key.retain(|field| filter.accepts(&record.topic, &field.name, true));
         values
             .retain(|it| key.iter().all(|part| part.name != it.name) && filter.accepts(&record.topic, &it.name, false));

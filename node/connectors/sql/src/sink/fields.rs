@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use tidelog_connectors_common::near_miss::{is_near, is_variant};
 use tidelog_connectors_common::settings::Reader;
 
 use crate::warning::warn_once;
@@ -51,6 +52,27 @@ impl FieldFilter {
             is_listed = true;
         }
         is_key || is_listed != (self.key == EXCLUSION_KEY)
+    }
+
+    /// Returns a message if one of a value's fields would be written, although an exclusion was probably meant for it.
+    pub(super) fn near_miss<'a>(&self, topic: &str, fields: impl Iterator<Item = &'a str> + Clone) -> Option<String> {
+        if self.key != EXCLUSION_KEY {
+            return None;
+        }
+        let entries = || self.entries.iter().filter(|it| it.topic.as_deref().is_none_or(|it| it == topic));
+        for Entry { field: excluded, .. } in entries() {
+            // A similar name beside the excluded one, such as `line2` beside `line1`, is no typing error.
+            let is_present = fields.clone().any(|name| name == excluded);
+            let resembles = |name: &str| if is_present { is_variant(name, excluded) } else { is_near(name, excluded) };
+            let mut written = fields.clone().filter(|name| entries().all(|entry| entry.field != *name));
+            if let Some(name) = written.find(|name| resembles(name)) {
+                return Some(format!(
+                    "{EXCLUSION_KEY} lists {excluded:?}, which does not hide the field {name:?}: add that to the list, \
+                     or limit the entry to another topic as TOPIC:FIELD"
+                ));
+            }
+        }
+        None
     }
 
     /// Warns of the entries that apply to a topic and have matched no field so far.

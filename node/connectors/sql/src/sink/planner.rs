@@ -87,7 +87,7 @@ impl<'a> Planner<'a> {
     ) -> Result<Option<Row<'a>>> {
         let change = Change::read(record, schemas, self.settings).map_err(|unreadable| {
             self.suspects_config = unreadable.suggests_config;
-            Error::data(unreadable.reason)
+            if unreadable.exposes_data { Error::config(unreadable.reason) } else { Error::data(unreadable.reason) }
         });
         let Some(change) = change? else { return Ok(None) };
         if change.is_event() && !self.event_topics.contains(&record.topic) {

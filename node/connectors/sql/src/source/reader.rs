@@ -73,6 +73,11 @@ fn find_tables(settings: &Settings, database: &mut dyn Database) -> Result<Vec<T
     if tables.is_empty() {
         return Err(Error::retriable("no table matches: check the lists of tables, table.types and the privileges"));
     }
+    if let Some((entry, table)) = selection.near_miss(&all_names, &skipped) {
+        let why =
+            format!("the exclusion {entry:?} matches no table, but may be meant for {table}: correct or remove it");
+        return Err(Error::config(why));
+    }
     for entry in selection.unmatched(&all_names, &skipped) {
         tidelog_sdk::warn(format_args!("no table matches {entry:?}"));
     }

@@ -1,5 +1,6 @@
 //! Selects tables, and the columns by which to follow each, by names and patterns.
 
+use tidelog_connectors_common::near_miss::is_near;
 use tidelog_connectors_common::settings::{ConfigError, Reader};
 use tidelog_pattern::{Mode, Pattern, TooExpensive};
 use tidelog_sdk::Task;
@@ -94,6 +95,19 @@ impl Selection {
         Ok(self.kinds.contains(&kind)
             && (self.included.is_empty() || names.find(&self.included)?.is_some())
             && names.find(&self.excluded)?.is_none())
+    }
+
+    /// Returns an exclusion that matches no table, and the similar name of a selected one.
+    pub(super) fn near_miss<'a>(
+        &'a self,
+        selected: &'a [Names],
+        skipped: &[Names],
+    ) -> Option<(&'a String, &'a String)> {
+        let mut unmatched = self.excluded.iter().filter(|rule| matches_none(rule, skipped));
+        unmatched.find_map(|(text, _)| {
+            let name = selected.iter().flat_map(|names| &names.0).find(|name| is_near(text, name))?;
+            Some((text, name))
+        })
     }
 
     /// Returns the included names and patterns that match no selected table, and the excluded ones that match no table.

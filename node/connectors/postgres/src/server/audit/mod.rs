@@ -250,24 +250,15 @@ impl Audit<'_> {
         if !format.has_column_rules() {
             return Ok(());
         }
-        let mut exposed = Vec::new();
         let mut empty = Vec::new();
         for table in &self.captured {
             let name = table.qualified();
             let relatives = self.survey.relatives(table);
-            for column in table.record_key(self.settings)? {
-                if format.hides(&name, &relatives, column)? {
-                    exposed.push(format!("{name}.{column}"));
-                }
-            }
             let mut sent = table.columns.iter().map(|column| format.sends(&name, &relatives, column));
             if !sent.try_fold(false, |found, is_sent| is_sent.map(|is_sent| found || is_sent))? {
                 empty.push(name);
             }
         }
-        self.warn(exposed, |names| {
-            format!("the keys of records still have the excluded or masked columns {names}: see message.key.columns")
-        });
         self.warn(empty, |names| format!("column.include.list or column.exclude.list leaves no column of {names}"));
         Ok(())
     }

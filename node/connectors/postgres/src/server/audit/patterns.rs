@@ -3,7 +3,7 @@
 use tidelog_connectors_common::status;
 use tidelog_sdk::Result;
 
-use crate::server::tables::{Survey, TableRow};
+use crate::server::tables::{Survey, TableRow, columns};
 use crate::settings::{Patterns, Settings};
 
 pub(super) fn unmatched(survey: &Survey, settings: &Settings, captured: &[&TableRow]) -> Result<Vec<String>> {
@@ -29,12 +29,8 @@ pub(super) fn unmatched(survey: &Survey, settings: &Settings, captured: &[&Table
     for (patterns, _) in &settings.publication.identities {
         check(patterns, &tables, "SCHEMA.TABLE")?;
     }
-    if format.has_column_rules() {
+    if !format.columns.include.is_empty() {
         check(&format.columns.include, &columns(captured.iter().copied()), "captured SCHEMA.TABLE.COLUMN")?;
-        let all = columns(survey.tables.iter());
-        for patterns in format.masks.iter().map(|(patterns, _)| patterns).chain([&format.columns.exclude]) {
-            check(patterns, &all, "SCHEMA.TABLE.COLUMN")?;
-        }
     }
     for (table_patterns, column_patterns) in &format.key_columns {
         check(table_patterns, &sent, "captured SCHEMA.TABLE")?;
@@ -51,8 +47,4 @@ pub(super) fn unmatched(survey: &Survey, settings: &Settings, captured: &[&Table
         findings.push(format!("{table} in signal.data.collection is no SCHEMA.TABLE"));
     }
     Ok(findings)
-}
-
-fn columns<'a>(tables: impl Iterator<Item = &'a TableRow>) -> Vec<String> {
-    tables.flat_map(|table| table.columns.iter().map(|column| format!("{}.{column}", table.qualified()))).collect()
 }
