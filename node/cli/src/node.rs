@@ -132,12 +132,21 @@ pub struct NodeArgs {
 }
 
 impl NodeArgs {
-    fn warn_of_ignored_environment(&self) {
-        if !self.config_env
-            && let Some(name) = BROKER_VARIABLES.into_iter().find(|name| std::env::var_os(name).is_some())
-        {
+    /// Fails if the node would ignore a variable that secures a broker.
+    fn check_ignored_environment(&self) -> Result<(), CommandError> {
+        if self.config_env {
+            return Ok(());
+        }
+        let set: Vec<_> = BROKER_VARIABLES.iter().filter_map(|name| Some((name, std::env::var(name).ok()?))).collect();
+        for (name, value) in &set {
+            if ["Authorizer", "SASL", "SSL"].iter().any(|word| value.contains(word)) {
+                return Err(format!("{name} would secure the broker: pass --config-env, or unset it").into());
+            }
+        }
+        if let Some((name, _)) = set.first() {
             tidelog_service::warn!("{name} is ignored: pass --config-env to read settings from the environment");
         }
+        Ok(())
     }
 
     /// Returns the settings from `--config-file`, `--config-env` and `--config`.
@@ -248,7 +257,7 @@ pub(super) struct Started {
 
 /// Runs a node until it receives a stop signal or fails.
 pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
-    args.warn_of_ignored_environment();
+    args.check_ignored_environment()?;
     let Started { server, mut services, banner, creates_topics, .. } = start(args, Duration::ZERO)?;
     server
         .stop_on_signals(services.stop())

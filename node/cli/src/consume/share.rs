@@ -12,6 +12,8 @@ use super::follow::StallWatch;
 use super::source::label;
 use super::{ConsumeArgs, printer};
 use crate::client::lookup::find_topic;
+use tidelog_client::{GroupOperation, Operation};
+
 use crate::client::operation_error;
 use crate::error::CommandError;
 use crate::signals::Signals;
@@ -26,12 +28,7 @@ pub(super) async fn consume(args: &ConsumeArgs, group: &str, driver: &mut Driver
     }
     let failed = |failure| operation_error(&format!("read {} in share group {group}", label(&topics)), &failure);
     let subscribe = ShareConsumerOperation::Subscribe(ShareConfig::new(group, topics.clone()));
-    if args.exit_at_end && starts_at_end(driver, group).await {
-        tidelog_service::warn!(
-            "share group {group} is new, so it starts after the existing records: to read them, stop its consumers and \
-             run `tidelog group reset-offsets {group} --to-earliest --execute`"
-        );
-    }
+    configure_new_group(args, group, driver).await;
     let mut signals = Signals::new()?;
     let joined = tokio::select! {
         joined = driver.run(subscribe.into()) => Some(joined),
@@ -47,14 +44,23 @@ pub(super) async fn consume(args: &ConsumeArgs, group: &str, driver: &mut Driver
     left.map(drop).map_err(failed)
 }
 
-/// Whether the group does not exist yet, and has the default start.
-async fn starts_at_end(driver: &mut Driver, group: &str) -> bool {
+/// Gives a group that does not exist yet the defaults of `consume`, unless it has its own configs for them.
+async fn configure_new_group(args: &ConsumeArgs, group: &str, driver: &mut Driver) {
     let described = driver.request(call::describe_any_group(group)).await;
     if !matches!(described, Err(Failure::Definite { error: ErrorCode::GroupIdNotFound, .. })) {
-        return false;
+        return;
     }
-    let Ok(configs) = driver.request(call::describe_group_configs(group)).await else { return false };
-    configs.entries.iter().any(|it| it.name == "share.auto.offset.reset" && it.value.as_deref() == Some("latest"))
+    let mut configs = vec![("share.isolation.level", "read_committed")];
+    configs.extend(args.exit_at_end.then_some(("share.auto.offset.reset", "earliest")));
+    if let Ok(known) = driver.request(call::describe_group_configs(group)).await {
+        configs.retain(|(name, _)| !known.overrides.contains(*name));
+    }
+    for (name, value) in configs {
+        let change = GroupOperation::AlterConfigs(group.to_owned(), vec![(name.to_owned(), Some(value.to_owned()))]);
+        if let Err(failure) = driver.run(Operation::Groups(Box::new(change))).await {
+            tidelog_service::warn!("could not set {name}={value} for the new share group {group}: {failure}");
+        }
+    }
 }
 
 async fn poll(

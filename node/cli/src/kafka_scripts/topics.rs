@@ -18,7 +18,7 @@ use crate::topic::TopicFilters;
 use crate::topic_pattern;
 use crate::values::key_value;
 use tidelog_service::client::Driver;
-use tidelog_service::state_topics::running_owner;
+use tidelog_service::state_topics::{running_owner, state_owner};
 
 const REFUSED: [(&str, &str); 3] = [
     ("--delete-config", "use `tidelog topic alter TOPIC --delete-config KEY`"),
@@ -144,6 +144,9 @@ async fn act(driver: &mut Driver, flags: &Flags) -> Result<(), CommandError> {
             let action = format!("add partitions to topic {name}");
             request(driver, &action, Operation::CreatePartitions { name, partitions }.into()).await?;
         } else if flags.delete {
+            if let Some(owner) = state_owner(driver, &name).await {
+                tidelog_service::warn!("topic {name} holds the state of {owner}: {}", owner.loss());
+            }
             let action = format!("delete topic {name}");
             request(driver, &action, Operation::DeleteTopic { name }.into()).await?;
         }

@@ -286,10 +286,8 @@ fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>, is_first: bool) -> io
         if line.starts_with(UTF8_BOM) {
             line.drain(..UTF8_BOM.len());
         } else if has_utf16_bom(line) {
-            warn!(
-                "the input appears to be UTF-16, so the records will be garbled: convert it with \
-                 `iconv -f UTF-16 -t UTF-8`"
-            );
+            line.clear();
+            return Err(io::Error::other("the input is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`"));
         } else if line.contains(&b'\r') && !line.ends_with(b"\n") {
             warn!(
                 "the input has CR but no LF, so it is produced as one record: convert its line ends with \

@@ -48,6 +48,11 @@ pub(super) struct Listener {
 }
 
 impl Listener {
+    pub(super) fn is_loopback(&self) -> bool {
+        let address = self.host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+        self.host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+    }
+
     /// The address to bind.
     pub(super) fn address(&self) -> String {
         format!("{}:{}", if self.host.is_empty() { "0.0.0.0" } else { &self.host }, self.port)

@@ -17,7 +17,7 @@ use tidelog_protocol::security::ANONYMOUS;
 use tidelog_service::durability::is_data_discarded;
 use tidelog_service::warn;
 
-use super::listeners::Protocol;
+use super::listeners::{Listener, Protocol};
 use super::security::principals;
 use super::values::{KafkaSettings, listener_prefix};
 use crate::data_dir::is_formatted;
@@ -75,7 +75,12 @@ impl KafkaSettings {
 
     /// Whether a client can do everything without TLS and without a login, and so gains nothing at an open peer port.
     fn has_open_listener(&self) -> Result<bool, ConfigError> {
-        let has_plaintext = self.client_listeners().iter().flatten().any(|it| it.protocol == Protocol::PLAINTEXT);
+        let mut listeners = self.client_listeners().unwrap_or_default();
+        // A listener on loopback is not open to the other machines that the rest of the listeners face.
+        if !listeners.iter().all(Listener::is_loopback) {
+            listeners.retain(|listener| !listener.is_loopback());
+        }
+        let has_plaintext = listeners.iter().any(|it| it.protocol == Protocol::PLAINTEXT);
         let super_users = self.parsed("super.users", principals)?.unwrap_or_default();
         Ok(has_plaintext && (!self.has_authorizer()? || super_users.contains(ANONYMOUS)))
     }

@@ -107,6 +107,25 @@ fn reads_end_after_a_marker_an_aborted_transaction_or_an_open_one() {
 }
 
 #[test]
+fn new_share_group_reads_the_committed_records_from_the_beginning() {
+    let cluster = Cluster::with_topic();
+    let _producer = cluster.open_transaction("a", "1");
+    cluster.ok(&["txn", "abort", "a"], "");
+    cluster.ok(&["produce", "t"], "2\n");
+    assert_eq!(cluster.ok(&["consume", "t", "--share-group", "s", "--exit-at-end"], ""), "2\n");
+}
+
+#[test]
+fn script_resets_a_group_to_a_date_before_2001() {
+    let cluster = Cluster::with_topic();
+    cluster.ok(&["produce", "t"], "1\n");
+    cluster.read_all(&["--group", "g"]);
+    let reset = "--reset-offsets --group g --topic t --to-datetime 2000-01-01T00:00:00.123 --execute";
+    cluster.exits(0, &format!("kafka-script -- kafka-consumer-groups.sh {reset}"), "");
+    assert_eq!(cluster.read_all(&["--group", "g"]), "1\n");
+}
+
+#[test]
 fn rest_proxy_omits_aborted_records() {
     let cluster = Cluster::with_topic();
     let _producer = cluster.open_transaction("a", "1");

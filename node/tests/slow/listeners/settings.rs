@@ -117,6 +117,7 @@ fn setting_that_cannot_be_honoured_stops_the_start() {
         (cluster, "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT", "requires SASL between brokers"),
         (cluster, "", "set tidelog.peer.tls=required"),
         (cluster, &format!("listeners=PLAINTEXT://127.0.0.1:0\n{AUTHORIZER}"), "set tidelog.peer.tls=required"),
+        (cluster, "listeners=PLAINTEXT://127.0.0.1:0,SSL://0.0.0.0:0", "set tidelog.peer.tls=required"),
         (cluster, "inter.broker.listener.name=SSL", "add User:CN=broker to tidelog.peer.principals"),
         (cluster, "security.inter.broker.protocol=SSL\nssl.truststore.location=alice.crt", "would reject"),
     ] {
@@ -153,4 +154,12 @@ fn empty_settings_file_and_account_in_place_of_a_file_stop_the_start() {
     assert!(error.contains("empty is empty"), "{error}");
     let error = fixture.run("node --listen 127.0.0.1:0 --console off --http-auth ops:hunter2").unwrap_err();
     assert!(error.contains("write USER:PASSWORD into a file") && !error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn ignored_variable_for_security_stops_the_start() {
+    let fixture = Fixture::new();
+    let node = fixture.spawn("node", "--listen 127.0.0.1:0", "KAFKA_LISTENERS=SASL_SSL://127.0.0.1:0");
+    let Err(message) = node.ready() else { panic!("the node has started") };
+    assert!(message.contains("pass --config-env"), "{message}");
 }

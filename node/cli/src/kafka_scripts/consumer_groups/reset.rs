@@ -111,7 +111,7 @@ fn target(flags: &Flags) -> String {
     if let Some(offset) = flags.to_offset {
         format!("--to-offset={}", offset.max(0))
     } else if let Some(millis) = flags.to_datetime.or(flags.by_duration.map(since)) {
-        format!("--to-datetime={millis}")
+        format!("--to-datetime={}", jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX))
     } else if let Some(shift) = flags.shift_by {
         format!("--shift-by={shift}")
     } else if flags.to_latest || flags.to_current {
