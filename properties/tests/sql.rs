@@ -53,7 +53,7 @@ impl<'a> Host<'a> {
     fn new(case: &'a Case, mut rng: Rng) -> Self {
         let settings = Settings { cache_bytes: *rng.pick(&[3_000, 20_000, 1 << 20]).unwrap(), ..Default::default() };
         let mut store = MemoryStore::default();
-        let engine = Engine::open(plan(case), Progress::default(), settings, &mut store).unwrap();
+        let engine = Engine::open(plan(case), Progress::default(), settings.clone(), &mut store).unwrap();
         let now = Now { wall: START, elapsed: 0 };
         let mut host = Self {
             case,
@@ -77,7 +77,8 @@ impl<'a> Host<'a> {
         self.steps.truncate(self.committed);
         self.steps.iter().for_each(|step| self.store.write(&step.changelog).unwrap());
         let progress = self.steps.last().map(|step| step.progress.clone()).unwrap_or_default();
-        self.engine = Engine::open(self.engine.plan().clone(), progress, self.settings, &mut self.store).unwrap();
+        self.engine =
+            Engine::open(self.engine.plan().clone(), progress, self.settings.clone(), &mut self.store).unwrap();
         if self.steps.is_empty() {
             for (input, topic) in self.case.inputs().iter().enumerate() {
                 (0..topic.partitions).for_each(|_| self.engine.add_partition(input, 0));

@@ -49,7 +49,7 @@ fn check(case: &str, options: Options) -> Result<(), String> {
 fn check_all(mut options: Options) {
     options.now = NOW;
     let cases = SCRIPTS.iter().flat_map(|script| script.split("=== ").skip(1));
-    let failure = |case: &str| Some(format!("{}: {}", case.lines().next()?, check(case, options).err()?));
+    let failure = |case: &str| Some(format!("{}: {}", case.lines().next()?, check(case, options.clone()).err()?));
     let failures: Vec<String> = cases.filter_map(failure).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

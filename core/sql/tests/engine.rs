@@ -233,7 +233,7 @@ fn many_windows_close_across_steps_and_leave_no_state() {
 #[test]
 fn an_oversized_result_is_skipped_and_an_oversized_state_row_fails() {
     let settings = Settings { record_bytes: 100, changelog_record_bytes: 100, ..Default::default() };
-    let mut task = Task::new("CREATE STREAM o AS SELECT k, LPAD(k, v, '.') AS s FROM a", 1, settings);
+    let mut task = Task::new("CREATE STREAM o AS SELECT k, LPAD(k, v, '.') AS s FROM a", 1, settings.clone());
     task.push(0, 0, 0, "x", r#"{"v":100}"#);
     let expected = concat!(
         r#"{"message":"the result has 109 bytes, and the topic allows 100","#,

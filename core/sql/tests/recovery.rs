@@ -61,7 +61,7 @@ fn result(steps: &[Step], is_updated: bool) -> Output {
 /// Returns the committed steps of a run in which everything else is random.
 fn run_with_faults(script: &str, input: &[Vec<Record>], random: &mut Random) -> Vec<Step> {
     let settings = Settings { cache_bytes: [3_000, 20_000, 1 << 20][random.below(3)], ..Default::default() };
-    let mut task = Task::new(script, PARTITIONS, settings);
+    let mut task = Task::new(script, PARTITIONS, settings.clone());
     let mut steps = vec![task.step()];
     let mut committed = 1;
     let mut fetched = vec![0; task.engine.plan().inputs.len() * PARTITIONS];
@@ -93,7 +93,8 @@ fn run_with_faults(script: &str, input: &[Vec<Record>], random: &mut Random) -> 
             steps.iter().for_each(|step| task.store.write(&step.changelog).unwrap());
             let progress = steps[committed - 1].progress.clone();
             fetched = progress.inputs.concat().iter().map(|partition| partition.offset as usize).collect();
-            task.engine = Engine::open(task.engine.plan().clone(), progress, settings, &mut task.store).unwrap();
+            task.engine =
+                Engine::open(task.engine.plan().clone(), progress, settings.clone(), &mut task.store).unwrap();
         }
     }
 }

@@ -85,12 +85,10 @@ impl NearMisses {
     }
 }
 
+type Visit<'a, 'f> = &'f dyn Fn(&[Cow<'a, str>]) -> Result<bool, NearMiss>;
+
 /// Calls `visit` with the path of each field in `value`, and continues inside those for which it returns true.
-pub(crate) fn walk<'a>(
-    value: &'a Value,
-    path: &mut Vec<Cow<'a, str>>,
-    visit: &dyn Fn(&[Cow<'a, str>]) -> Result<bool, NearMiss>,
-) -> Result<(), NearMiss> {
+pub(crate) fn walk<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>, visit: Visit<'a, '_>) -> Result<(), NearMiss> {
     let mut enter = |name: Cow<'a, str>, value: &'a Value| -> Result<(), NearMiss> {
         path.push(name);
         if visit(path)? {

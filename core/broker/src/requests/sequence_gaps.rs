@@ -53,6 +53,8 @@ impl Sequence {
 struct RejectedBatch {
     /// The error that it was rejected with.
     error: ErrorCode,
+    /// The earliest request that was rejected. Its successors can be rejected before they leave the recompression.
+    earliest: Key,
     /// The latest batch in the contiguous run that starts with the rejected one. `behind` counts its successors.
     last: Sequence,
     behind: usize,
@@ -98,7 +100,8 @@ impl SequenceGaps {
         let rejection = self.0.get_mut(&key)?;
         // An earlier batch was still being recompressed when its successor timed out. It is no resend.
         if sequence.request < rejection.last.request {
-            return None;
+            let behind = Behind { error: rejection.error, within_window: true };
+            return (rejection.earliest < sequence.request).then_some(behind);
         }
         let within_window = rejection.behind < BATCHES_BEHIND_MAX;
         if sequence.follows(rejection.last) && (within_window || rejection.since < BATCHES_BEHIND_MAX) {
@@ -151,11 +154,13 @@ impl SequenceGaps {
                     (rejection.last, rejection.behind) = (sequence, rejection.behind + 1);
                 }
                 rejection.since = 0;
+                rejection.earliest = rejection.earliest.min(sequence.request);
             }
             None if !has_capacity => {}
             known => {
-                let held = known.map_or(0, |rejection| rejection.held);
-                self.0.insert(key, RejectedBatch { error, last: sequence, behind: 0, since: 0, held });
+                let held = known.as_ref().map_or(0, |rejection| rejection.held);
+                let earliest = known.map_or(sequence.request, |rejection| rejection.earliest.min(sequence.request));
+                self.0.insert(key, RejectedBatch { error, earliest, last: sequence, behind: 0, since: 0, held });
             }
         }
     }
@@ -201,6 +206,14 @@ mod tests {
         gaps.rejected(PARTITION, batch(2, 8), NOT_LEADER, true);
         assert_eq!(gap_error(&mut gaps, batch(1, 7)), None);
         assert_eq!(gap_error(&mut gaps, batch(3, 9)), Some(NOT_LEADER));
+    }
+
+    #[test]
+    fn batch_that_is_proposed_between_two_rejected_ones_gets_their_error() {
+        let mut gaps = SequenceGaps::default();
+        gaps.rejected(PARTITION, batch(1, 6), NOT_LEADER, true);
+        gaps.rejected(PARTITION, batch(3, 8), NOT_LEADER, true);
+        assert_eq!(gap_error(&mut gaps, batch(2, 7)), Some(NOT_LEADER));
     }
 
     /// A batch with a fatal error is not resent, so the gap behind it is real.

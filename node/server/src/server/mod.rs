@@ -197,8 +197,7 @@ pub fn start_with(options: &Options, parts: Parts<'_>) -> Result<Server, StartEr
     network.peers.configure(options, &contacts, &mut settings.membership);
     settings.security.lacks_peer_tls_choice = network.peers.lacks_tls_choice;
     let scrape_login = restricts_clients(&settings, &network).then(Arc::default);
-    let admin_address = admin.as_ref().map(local_address);
-    let peer_address = peer_socket.as_ref().map(local_address);
+    let [admin_address, peer_address] = [&admin, &peer_socket].map(|socket| socket.as_ref().map(local_address));
     let waiter = disk_full::waiter(admin.as_ref(), network.admin_tls.as_ref(), fd_budget.health);
     let directory = DataDir::open_waiting_for_space(&options.data_dir, options.node, waiter)?;
 

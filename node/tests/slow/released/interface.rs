@@ -49,7 +49,7 @@ fn assert_steps(broker: &BrokerProcess, snapshot: &str) {
         let step = step.replace("{cluster}", cluster.as_str().expect("the cluster has an id"));
         // Some keys appear only after a connector or a query has made progress.
         eventually(|| {
-            let output = broker.step(&step);
+            let output = broker.step(step);
             output.and_then(|output| check_keys(&output, &keys)).map_err(|error| format!("{step}: {error}"))
         });
     }
@@ -66,7 +66,7 @@ fn released_json_keys_of_acl_commands_exist() {
     let broker = BrokerProcess::spawn(scratch.path(), AUTHORIZER_FLAGS).ready();
     for (step, keys) in steps(include_str!("../../released/outputs.txt")) {
         if step.starts_with(ACL_STEP) {
-            assert_eq!(broker.step(&step).and_then(|output| check_keys(&output, &keys)), Ok(()), "{step}");
+            assert_eq!(broker.step(step).and_then(|output| check_keys(&output, &keys)), Ok(()), "{step}");
         }
     }
 }

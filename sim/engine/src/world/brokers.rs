@@ -73,7 +73,7 @@ impl World {
         for _ in 0..count {
             let process = self.cluster.machines[broker_index].alive(incarnation);
             let Some(input) = process.and_then(|process| process.inbox.pop_front()) else { break };
-            let accepted = self.observe_input(broker_index, clocks.wall, &input);
+            let accepted = self.observe_input(broker_index, clocks, &input);
             record_input(&mut self.cluster.rt, broker_index, &input);
             // Requests on a connection that the broker has since closed are dropped.
             if accepted {
@@ -123,7 +123,7 @@ impl World {
 
     /// Passes an input to the oracles before the broker handles it. Returns false for a request on a connection that
     /// the broker has closed.
-    fn observe_input(&mut self, broker_index: u32, wall: Timestamp, input: &Input) -> bool {
+    fn observe_input(&mut self, broker_index: u32, clocks: Now, input: &Input) -> bool {
         let Cluster { rt, machines, clients, oracles, .. } = &mut self.cluster;
         let Some(process) = &mut machines[broker_index].process else {
             return false;
@@ -135,7 +135,7 @@ impl World {
                     return false;
                 }
                 if is_observed(self.lab.as_deref(), machines, broker_index, *conn) {
-                    observe_request(rt, machines, clients, oracles, (broker_index, *conn, *id), wall, request);
+                    observe_request(rt, machines, clients, oracles, (broker_index, *conn, *id), clocks, request);
                 }
             }
             Input::Closed { conn } => {

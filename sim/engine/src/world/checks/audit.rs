@@ -89,12 +89,9 @@ pub(crate) fn audit(rt: &Runtime, machines: &Machines, clients: &Clients, oracle
             oracles.findings.liveness("scrub-overdue", node, message, audited(rt.now, node, details));
         }
         oracles.notify(rt.now, node, |oracle, cx| oracle.on_audit(cx, &audit));
-        if stuck {
-            continue;
-        }
         let writes = host.journal_writes - host.explained_journal_writes;
         let writes_max = CLOSING_WRITES_MAX + WRITES_PER_TRANSFER * audit.groups.len() as u64;
-        if writes > writes_max {
+        if writes > writes_max && !stuck {
             let details = Details::new(
                 format!("at most {writes_max} journal writes after the final reads"),
                 format!("{writes} writes"),

@@ -11,7 +11,7 @@ use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId};
 use tidelog_protocol::kafka::batch::Batch;
 use tidelog_protocol::kafka::messages::ProduceRequest;
 use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
-use tidelog_protocol::time::Timestamp;
+use tidelog_protocol::time::Now;
 
 use super::logins::{Write, note_restrictions};
 use crate::oracle::{Access, Oracles, Received, Responded};
@@ -26,14 +26,14 @@ use crate::world::runtime::Runtime;
 /// Time within which every broker of a fault-free cluster learns of a new leader, in microseconds.
 const LEADER_KNOWN_WITHIN: u64 = 5 * SECOND;
 
-/// Records a request that a broker is about to handle. `wall` is the broker's own wall clock.
+/// Records a request that a broker is about to handle. `clocks` is the time of the broker's step.
 pub(crate) fn observe_request(
     rt: &mut Runtime,
     machines: &Machines,
     clients: &mut Clients,
     oracles: &mut Oracles,
     (broker_index, conn, id): (u32, ConnId, RequestId),
-    wall: Timestamp,
+    Now { mono, wall }: Now,
     request: &Request,
 ) {
     let write = matches!(request.body, RequestBody::Produce(_)).then_some(Write::Sent);
@@ -58,7 +58,6 @@ pub(crate) fn observe_request(
         _ => None,
     };
     let raft_groups = &raft_groups(broker, topics);
-    let mono = process.clock.read(rt.now).mono;
     let received = Received { conn, id, request, broker, wall, mono, topics, raft_groups, batches: batches.as_deref() };
     oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_request(cx, &received));
     clients.record.incarnations().on_request((broker_index, host.incarnation), broker, conn, id, request);
