@@ -1,12 +1,14 @@
 //! Chooses the runs of a campaign by what earlier runs have reached.
 //!
-//! A search starts with a corpus. After that, it takes [`TURNS`] between new seeds, repetitions with a fault at a commit
-//! point, and mutations of the runs that reached a rare [`Point`]. Each choice depends only on the runs before a
-//! [`horizon`], in the order of their numbers, so the number of threads and their timing change nothing.
+//! A search starts with a corpus. After that, it takes [`TURNS`] between new seeds, runs of one feature, repetitions
+//! with a fault at a commit point, and mutations of the runs that reached a rare [`Point`]. Each choice depends only on
+//! the runs before a [`horizon`], in the order of their numbers, so the number of threads and their timing change
+//! nothing.
 
 mod aims;
 pub(super) mod corpus;
 mod edges;
+mod features;
 mod reach;
 
 use std::collections::BTreeMap;
@@ -16,18 +18,23 @@ use tidelog_protocol::rng::Rng;
 use tidelog_sim::shrink::Case;
 
 use aims::Aims;
+use features::Features;
 use reach::Point;
 pub(super) use reach::Reach;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
     Seed,
+    Feature,
     Repetition,
     Mutation,
 }
 
 /// The order of the runs after the corpus.
-const TURNS: [Turn; 5] = [Turn::Seed, Turn::Repetition, Turn::Seed, Turn::Repetition, Turn::Mutation];
+const TURNS: [Turn; 8] = {
+    use Turn::{Feature, Mutation, Repetition, Seed};
+    [Seed, Feature, Repetition, Feature, Seed, Feature, Repetition, Mutation]
+};
 /// A mutation is aimed at the best of this many random points.
 const CANDIDATES: usize = 32;
 
@@ -73,6 +80,7 @@ pub(super) struct Search {
     known: Vec<Known>,
     index: BTreeMap<Point, usize>,
     aims: Aims,
+    features: Features,
 }
 
 /// Returns how many runs must have finished before this one is chosen. The distance lets threads work in parallel.
@@ -91,6 +99,7 @@ impl Search {
             known: Vec::new(),
             index: BTreeMap::new(),
             aims: Aims::default(),
+            features: Features::default(),
         }
     }
 
@@ -102,7 +111,11 @@ impl Search {
             None if turn == Turn::Seed => Choice::Seed,
             None => {
                 self.count_until(horizon(self.chosen))?;
-                let case = if turn == Turn::Repetition { self.aims.next(&mut self.rng) } else { self.mutate() };
+                let case = match turn {
+                    Turn::Feature => self.features.next(&mut self.rng),
+                    Turn::Repetition => self.aims.next(&mut self.rng),
+                    Turn::Seed | Turn::Mutation => self.mutate(),
+                };
                 case.map_or(Choice::Seed, |case| Choice::Case(Box::new(case)))
             }
         };
@@ -142,6 +155,7 @@ impl Search {
     fn count(&mut self, case: Case, reach: &Reach) {
         let run = Rc::new(Kept { case, points: reach.moments.keys().copied().collect(), cost: reach.cost.max(1) });
         self.aims.add(&run, &reach.passes);
+        self.features.add(&run.case.scenario.focus(), run.cost);
         for (&point, &moment) in &reach.moments {
             let nth = *self.index.entry(point).or_insert_with(|| {
                 self.known.push(Known { count: 0, cheapest: Rc::clone(&run), moment });
