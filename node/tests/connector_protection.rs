@@ -156,3 +156,28 @@ fn status_of_a_file_source_names_the_missing_file_until_it_exists() {
     worker.write("in", "");
     await_status(&worker, "c", |status| status.contains("RUNNING") && !status.contains("progress"));
 }
+
+#[test]
+fn folder_of_a_config_provider_is_no_source() {
+    let provider = "config.providers.file.class=FileConfigProvider\nconfig.providers.file.param.allowed.paths=vault";
+    let mut worker = Worker::new(&format!("config.providers=file\n{provider}"));
+    fs::create_dir(worker.path("vault")).unwrap();
+    worker.start(&[]);
+    assert_refused(&worker, &source("vault/db"), OWN);
+}
+
+#[test]
+fn topic_of_a_standalone_source_is_not_deleted_without_consent() {
+    let mut worker = Worker::new("");
+    worker.write("in", "one\n");
+    worker.start(&[]);
+    assert_eq!(put(&worker, "c", &source("in")).code, 201);
+    worker.await_records("lines", &["one"]);
+    eventually(|| {
+        let used = worker.http("GET /connectors/c/topics", "", "").text;
+        if used.contains("lines") { Ok(()) } else { Err(used) }
+    });
+    worker.write("client", format!("bootstrap.servers={}\nconnect.url=http://{}", worker.broker, worker.rest));
+    let output = worker.run(&["topic", "delete", "lines", "--command-config", "client"], b"");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("connector c uses topic lines"), "{output:?}");
+}

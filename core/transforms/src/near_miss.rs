@@ -30,6 +30,9 @@ pub(crate) struct NearMiss {
 impl fmt::Display for NearMiss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { setting, listed, noun, found } = self;
+        if listed == found {
+            return write!(f, "{setting} lists {listed:?}, which is the name of one {noun} and the path of another");
+        }
         write!(f, "{setting} lists {listed:?}, which does not hide the {noun} {found:?}: ")?;
         write!(f, "add that to {setting}, or to {} if it may be written", KEEP.name)
     }

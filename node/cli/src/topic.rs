@@ -250,7 +250,7 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
         }
         TopicCommand::Delete { name, more, if_exists, client, regex, consent } => client
             .run(client.config(), async |mut driver| {
-                delete(&mut driver, more.after(&name), regex, consent, if_exists, client.json).await
+                delete(&mut driver, more.after(&name), regex, consent, if_exists, &client).await
             }),
         TopicCommand::Produce(args) => produce::run(*args),
         TopicCommand::Consume(args) => consume::run(*args),
@@ -266,11 +266,16 @@ async fn delete(
     regex: Regex,
     consent: Consent,
     if_exists: bool,
-    json: bool,
+    client: &ClientArgs,
 ) -> Result<(), CommandError> {
     let mut topics = regex.select(driver, names.clone()).await?;
     let mut losses =
         if consent.is_given() && !regex.regex { Vec::new() } else { losses::of_deletion(driver, &topics).await };
+    if !consent.is_given() {
+        let mut uses = crate::connector::uses::find(client, &topics);
+        uses.retain(|loss| !losses.contains(loss));
+        losses.append(&mut uses);
+    }
     if regex.regex {
         // The flag that a script needs for any pattern must not also cost it the state of a service.
         for loss in &losses {
@@ -298,7 +303,7 @@ async fn delete(
             let own: Vec<&Loss> = losses.iter().filter(|loss| loss.topic() == Some(&name)).collect();
             consent.require(&action, &own)?;
             let operation = Operation::DeleteTopic { name: name.clone() };
-            print_change(json, &name, "deleted", change(driver, operation, &action, if_exists).await?)
+            print_change(client.json, &name, "deleted", change(driver, operation, &action, if_exists).await?)
         };
         failures.report(deleted.await)?;
     }

@@ -375,8 +375,9 @@ impl Campaign {
             text += &format!("branches (runs of the corpus, and mutations): {}; {result}\n", self.branches);
         }
         for (file, verdict) in &self.failed_branches {
-            let replay = report::Commands::of_file(file, &plant).replay();
-            text += &format!("{}  a branch\n  {}\n", verdict.name().to_uppercase(), tidelog_text::escape(&replay));
+            let commands = report::Commands::of_file(file, &plant);
+            let [replay, show] = [commands.replay(), commands.show()].map(|it| tidelog_text::escape(&it).to_string());
+            text += &format!("{}  a branch\n  {replay}\n  {show}\n", verdict.name().to_uppercase());
         }
         text + &report::unreached(self.seeds + self.branches, |name| self.occurred(name))
     }

@@ -29,6 +29,12 @@ mod planted {
         assert_eq!((code, report["branches"].as_u64(), saved.len()), (2, Some(2), 1), "{stdout}");
         let (code, stdout, _) = run_command(&["replay", saved[0]]);
         assert!(code == 2 && !stdout.contains("when it was saved"), "{stdout}");
+
+        let corpus = std::fs::read_to_string(path("planted-search.corpus.txt")).expect("it was written");
+        assert_eq!(corpus.lines().filter(|line| *line == "end").count(), 2, "the failing runs stay");
+        std::fs::write(saved[0], "shrunk").expect("it is writable");
+        assert_eq!(run_command(&[&fuzz[..], &BUG].concat()).0, 2);
+        assert_eq!(std::fs::read_to_string(saved[0]).expect("it stays"), "shrunk");
     }
 
     #[test]

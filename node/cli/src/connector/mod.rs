@@ -5,6 +5,7 @@ mod lifecycle;
 pub(super) mod plan;
 pub(super) mod rest;
 mod show;
+pub(super) mod uses;
 
 use std::path::PathBuf;
 

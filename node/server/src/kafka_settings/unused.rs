@@ -122,9 +122,10 @@ pub fn refuse_near_misses(settings: &KafkaSettings, unused: &[String], errors: &
     let known = startup::kafka_names();
     for key in unused.iter().filter(|key| settings.get(key).is_some()) {
         if let Some(intended) = intended_protection(key, &known) {
+            let advice = if intended.contains("retention") { " Convert the value to its unit." } else { "" };
             let message = format!(
                 "cannot start with {key}: it is unknown, and ignoring it could expose or delete data; did you mean \
-                 {intended}?"
+                 {intended}?{advice}"
             );
             errors.push(ConfigError::new(key, message));
         }

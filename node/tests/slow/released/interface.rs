@@ -49,7 +49,7 @@ fn assert_steps(broker: &BrokerProcess, snapshot: &str) {
         let step = step.replace("{cluster}", cluster.as_str().expect("the cluster has an id"));
         // Some keys appear only after a connector or a query has made progress.
         eventually(|| {
-            let output = broker.step(step);
+            let output = broker.step(&step);
             output.and_then(|output| check_keys(&output, &keys)).map_err(|error| format!("{step}: {error}"))
         });
     }

@@ -70,7 +70,8 @@ struct Known {
 
 pub(super) struct Search {
     rng: Rng,
-    corpus: std::vec::IntoIter<Case>,
+    /// The runs to start with. One is removed once it has passed.
+    corpus: BTreeMap<u64, Case>,
     /// The number of runs that were chosen. Runs are numbered from 0.
     chosen: u64,
     /// The number of runs whose results are in `known`.
@@ -92,7 +93,7 @@ impl Search {
     pub(super) fn new(seed: u64, corpus: Vec<Case>) -> Self {
         Self {
             rng: Rng::stream(seed, &[]),
-            corpus: corpus.into_iter(),
+            corpus: (0..).zip(corpus).collect(),
             chosen: 0,
             counted: 0,
             finished: BTreeMap::new(),
@@ -106,8 +107,8 @@ impl Search {
     /// Chooses the next run, or returns `None` if an earlier one must finish first.
     pub(super) fn choose(&mut self) -> Option<Choice> {
         let turn = TURNS[(self.chosen % TURNS.len() as u64) as usize];
-        let choice = match self.corpus.next() {
-            Some(case) => Choice::Case(Box::new(case)),
+        let choice = match self.corpus.get(&self.chosen) {
+            Some(case) => Choice::Case(Box::new(case.clone())),
             None if turn == Turn::Seed => Choice::Seed,
             None => {
                 self.count_until(horizon(self.chosen))?;
@@ -126,6 +127,9 @@ impl Search {
     /// Takes the result of a run, which is `None` unless it passed. A mutation of a failing run would mostly repeat its
     /// failure, and the oracles have checked little of a vacuous one.
     pub(super) fn finish(&mut self, number: u64, result: Option<(Case, Reach)>) {
+        if result.is_some() {
+            self.corpus.remove(&number);
+        }
         self.finished.insert(number, result);
     }
 
@@ -138,8 +142,8 @@ impl Search {
                 runs.push(&known.cheapest);
             }
         }
-        // A search that ended early must not drop the runs that it has not tried.
-        corpus::text(self.corpus.as_slice().iter().chain(corpus::select(&runs)))
+        // The runs that the search has not tried, or that have failed, must stay.
+        corpus::text(self.corpus.values().chain(corpus::select(&runs)))
     }
 
     fn count_until(&mut self, end: u64) -> Option<()> {

@@ -128,6 +128,9 @@ impl FileAccess {
 
     fn add_setting(&mut self, key: &str, value: &str) {
         self.referenced.extend(referenced_files(value));
+        if key.starts_with("config.providers.") && key.ends_with(".allowed.paths") {
+            self.referenced.extend(items(value));
+        }
         for NamedPath { path, .. } in paths(key, value) {
             self.own.extend(items(&path.to_string_lossy()));
         }
