@@ -24,7 +24,7 @@ mod planted {
         let _ = std::fs::remove_file(&report);
         let fuzz = ["fuzz", "--report", &report, "--runs", "2", "--corpus", &run, "--corpus", &run];
         let (code, stdout, _) = run_command(&[&fuzz[..], &BUG].concat());
-        let report: Value = serde_json::from_slice(&std::fs::read(report).expect("it was written")).expect("JSON");
+        let report: Value = serde_json::from_slice(&std::fs::read(&report).expect("it was written")).expect("JSON");
         let saved: Vec<&String> = report["failed_branches"].as_object().expect("an object").keys().collect();
         assert_eq!((code, report["branches"].as_u64(), saved.len()), (2, Some(2), 1), "{stdout}");
         let (code, stdout, _) = run_command(&["replay", saved[0]]);

@@ -98,6 +98,8 @@ pub(super) struct SharedMirror {
     pub(super) ends: BTreeMap<i32, i64>,
     /// Whether the last transaction in that topic is committed.
     pub(super) is_written: bool,
+    /// When the verifier finds the copies overdue, unless they grow.
+    pub(super) due_at: u64,
     /// Whether the verification is over, so that the workers can stop.
     pub(super) is_finished: bool,
 }

@@ -222,7 +222,9 @@ impl ScalingOperator {
             let is_lost = !partition.has_majority
                 && self.stage != Stage::Working
                 && view.nodes.iter().all(|node| !node.is_fenced || is_dead(node));
-            !partition.has_leader && (is_lost || (self.is_recovered(partition) && partition.original.is_none()))
+            // A recovery leaves one replica. Another one could then only choose a replica that lacks its records.
+            let has_two_replicas = partition.original.is_none() && partition.target.len() > 1;
+            !partition.has_leader && (is_lost || (self.is_recovered(partition) && has_two_replicas))
         };
         let stranded = view.partitions.iter().filter(is_stranded).map(|it| (it.topic.clone(), it.index));
         let stranded: Vec<(String, i32)> = stranded.collect();

@@ -42,13 +42,15 @@ pub(super) struct Host {
     slots: Vec<Slot>,
     starts: u64,
     next_fault_at: u64,
+    /// Until this time, the copies count as growing.
+    grows_until: u64,
 }
 
 impl Host {
     pub(super) fn new(setup: Setup, (config, mut rng): (Config, Rng)) -> Self {
         let slots = (0..setup.spec.workers.max(1)).map(|_| Slot::default()).collect();
         let next_fault_at = if setup.spec.faults > 0 { 2 * SECOND + rng.below(setup.spec.faults) } else { u64::MAX };
-        Self { setup, config, rng, slots, starts: 0, next_fault_at }
+        Self { setup, config, rng, slots, starts: 0, next_fault_at, grows_until: 0 }
     }
 
     fn kill(&mut self, index: usize, cx: &mut WorkloadContext<'_>) {
@@ -127,6 +129,7 @@ impl Program for Host {
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.grows_until = if cx.shared.mirror.is_finished { 0 } else { cx.shared.mirror.due_at };
         if cx.shared.mirror.is_finished {
             return (0..self.slots.len()).for_each(|index| self.kill(index, cx));
         }
@@ -164,6 +167,10 @@ impl Program for Host {
     /// The simulator waits for the verifier.
     fn idle(&self) -> bool {
         true
+    }
+
+    fn is_catching_up(&self, now: u64) -> bool {
+        now < self.grows_until
     }
 
     fn waiting_for(&self) -> String {

@@ -263,6 +263,7 @@ impl Verifier {
         let copied = copies.map(|(_, log)| log.records.len()).sum();
         self.progress.take_if(|(before, _)| *before != copied);
         let (_, since) = *self.progress.get_or_insert((copied, cx.now));
+        cx.shared.mirror.due_at = since + PROGRESS_TIMEOUT;
         if matches!(self.delivery, Delivery::InOrder)
             && cx.disturbances.excuse(Rule::MirrorExtra, [Disturbance::DeniedWriter(MIRROR_USER)], 0)
         {
