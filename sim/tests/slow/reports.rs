@@ -10,7 +10,7 @@ use crate::fixtures::command::{path, run_command, saved_run, show};
 #[track_caller]
 fn assert_key_events(name: &str, phrases: &[&str]) -> String {
     let (stdout, page) = show(&[&saved_run(name)], &format!("{name}.html"));
-    let mut rows = stdout.lines().filter(|line| line.contains(" s  step ") && !line.starts_with("cause: "));
+    let mut rows = stdout.lines().filter(|line| line.contains(" s  step ") && !line.starts_with("likely from: "));
     assert!((3..=12).contains(&rows.clone().count()), "{stdout}");
     for phrase in phrases {
         assert!(rows.any(|row| row.contains(phrase)), "`{phrase}` is missing or out of order:\n{stdout}");
@@ -24,7 +24,7 @@ fn key_events_of_a_forgotten_vote() {
     let phrases = ["elected", "voted for replica 1", "loses power", "restarts", "no vote"];
     let report = assert_key_events("vote-forgotten", &phrases);
     let before_key_events = report.split("  1. ").next().expect("a first part");
-    assert!(before_key_events.contains("\ncause: "), "{report}");
+    assert!(before_key_events.contains("\nlikely from: "), "{report}");
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
+use std::ops::RangeInclusive;
 
 use clap::Args;
 use serde_json::json;
@@ -243,9 +244,10 @@ async fn abort_forgotten(
         return Ok(before);
     }
     let known = open_at_coordinators(driver).await?;
-    // A recovered coordinator may have gone back to an earlier transaction, whose marker does not end this one.
+    // A marker ends only its own transaction. A recovered coordinator may have gone back to an earlier one, and a
+    // recovered partition may have lost the marker of one before the coordinator's.
     let is_known = |(partition, it): &Open| {
-        known.get(&(it.producer_id, partition.clone())).is_some_and(|epoch| *epoch >= it.producer_epoch)
+        known.get(&(it.producer_id, partition.clone())).is_some_and(|epochs| epochs.contains(&it.producer_epoch))
     };
     let suspects: Vec<Open> = before.into_iter().filter(|open| !is_known(open)).collect();
     // A transaction that has ended in the meantime is not open at its coordinator either.
@@ -259,10 +261,10 @@ async fn abort_forgotten(
     Ok(forgotten)
 }
 
-/// Returns the producer's epoch for each partition of each open transaction.
+/// Returns the epochs that the batches can have, for each partition of each open transaction.
 async fn open_at_coordinators(
     driver: &mut Driver,
-) -> Result<BTreeMap<(ProducerId, TopicPartition), i16>, CommandError> {
+) -> Result<BTreeMap<(ProducerId, TopicPartition), RangeInclusive<i16>>, CommandError> {
     let action = "list the open transactions";
     let mut filter = TransactionFilter::default();
     filter.states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).into();
@@ -272,8 +274,10 @@ async fn open_at_coordinators(
     let mut open = BTreeMap::new();
     for (listed, _) in items {
         let transaction = request(driver, action, call::describe_transaction(&listed.transactional_id)).await?;
+        // The end of a transaction may raise the epoch.
+        let lowest = if transaction.state == "Ongoing" { transaction.producer_epoch } else { 0 };
         for partition in transaction.partitions {
-            open.insert((transaction.producer_id, partition), transaction.producer_epoch);
+            open.insert((transaction.producer_id, partition), lowest..=transaction.producer_epoch);
         }
     }
     Ok(open)

@@ -40,7 +40,7 @@ pub fn failure_text(outcome: &Outcome, recording: Option<&Recording>) -> String 
         let details = recording.details();
         text.extend(recording.consequence().map(|consequence| format!("{consequence}\n")));
         text += &format!("expected: {}\nobserved: {}\n", details.expected, details.observed);
-        text.extend(recording.decision.iter().map(|event| format!("cause: {event}\n")));
+        text.extend(recording.decision.iter().map(|event| format!("likely from: {event}\n")));
         text.extend((1..).zip(recording.key_events()).map(|(number, event)| format!("{number:>3}. {event}\n")));
     }
     if outcome.failed_expectation() {

@@ -122,11 +122,14 @@ impl Command<'_> {
             return;
         }
         let count_before = suspects.len();
-        // A later epoch belongs to a transaction that the coordinator has lost.
-        suspects.retain(|it| it.producer_id != known.producer_id || it.producer_epoch > known.producer_epoch);
+        // A later epoch belongs to a transaction that the coordinator has lost, and an earlier one to a transaction
+        // whose marker the partition has lost. Only the end of a transaction raises the epoch.
+        let is_ongoing = known.state == "Ongoing";
+        let epochs = if is_ongoing { known.producer_epoch } else { 0 }..=known.producer_epoch;
+        suspects.retain(|it| it.producer_id != known.producer_id || !epochs.contains(&it.producer_epoch));
         // Without KIP-890, a producer keeps its epoch, so the spared transaction may be a later one that was lost.
         let has_old_protocol = self.operator.shared(|shared| shared.scaling.recovered.old_protocol_ids.contains(&id));
-        self.must_repeat |= has_old_protocol && suspects.len() < count_before;
+        self.must_repeat |= (has_old_protocol || !is_ongoing) && suspects.len() < count_before;
     }
 
     async fn abort(&self, partition: &Partition, producer: ActiveProducer) -> Option<()> {
