@@ -17,7 +17,7 @@ use crate::level::FeatureLevel;
 use crate::limits::STRANGE_ROUTES_MAX;
 use crate::mutants::Mutants;
 use crate::peer_protocol::{Envelope, SnapshotBody, SnapshotMessage};
-use crate::replica::{BeforeRequest, BeforeTick, FollowersInWindow};
+use crate::replica::{BeforeRequest, BeforeTick, FollowersInWindow, Replicas};
 use crate::retention_settings;
 use crate::time::{Instant, Now};
 
@@ -60,8 +60,14 @@ struct Tick {
     replicas: BeforeTick,
     notified: BTreeSet<NodeId>,
     transferring: Option<RaftGroupId>,
+    /// Whether that transfer was in flight. After its end, another cause, such as a full disk, may begin the next.
+    was_in_flight: bool,
     waits: Vec<(RaftGroupId, ReplicaId, Instant)>,
     full: bool,
+}
+
+fn is_transferring(replicas: &Replicas, group: Option<RaftGroupId>) -> bool {
+    group.and_then(|group| replicas.get(group)).is_some_and(|replica| replica.raft.is_transferring_leadership())
 }
 
 impl Broker {
@@ -114,7 +120,9 @@ impl Broker {
                 let (transferring, waits) = self.cluster.preferred.check_waits();
                 let replicas = self.replicas.check_before_tick(journal, &self.config);
                 let full = journal.is_full() || self.replicas.loads.full > 0;
-                Trigger::Tick(Tick { replicas, notified: self.replicas.check_notified(), transferring, waits, full })
+                let was_in_flight = is_transferring(&self.replicas, transferring);
+                let notified = self.replicas.check_notified();
+                Trigger::Tick(Tick { replicas, notified, transferring, was_in_flight, waits, full })
             }
             (Input::Peer { from, envelope }, false) => Trigger::Peer(*from, Box::new(envelope.clone())),
             (Input::Lost { node }, false) => {
@@ -181,6 +189,10 @@ impl Broker {
         match &before.trigger {
             Trigger::Tick(tick) => {
                 self.replicas.check_tick(&tick.replicas, &snapshot_messages, &self.config);
+                if tick.was_in_flight && is_transferring(&self.replicas, tick.transferring) {
+                    let (transferring, _) = self.cluster.preferred.check_waits();
+                    assert_eq!(transferring, tick.transferring, "only one leadership transfer is in flight");
+                }
                 self.cluster.preferred.check_tick(
                     tick.transferring,
                     &tick.waits,

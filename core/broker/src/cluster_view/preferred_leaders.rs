@@ -149,10 +149,6 @@ impl PreferredLeaders {
         let hands_over =
             |group: RaftGroupId| replicas.get(group).is_some_and(|replica| replica.raft.is_transferring_leadership());
         assert!(self.transferring.is_none_or(hands_over), "a transfer is tracked only while it is in flight");
-        assert!(
-            self.transferring == transferring || !transferring.is_some_and(hands_over),
-            "only one leadership transfer is in flight"
-        );
         let (mut ready, mut changing) = (false, false);
         for (group, it) in &self.preferred {
             let Some(replica) = replicas.get(*group) else { continue };

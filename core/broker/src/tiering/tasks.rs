@@ -256,14 +256,19 @@ impl Tasks {
 
     /// Ends a verification that has found `object` missing or damaged, and has its segment uploaded again.
     fn upload_again(&mut self, id: TaskId, group: RaftGroupId, offsets: Range<Offset>, object: &str, cx: &mut Cx<'_>) {
-        // Retention may have deleted the segment since the verification began.
-        if cx.replicas.get(group).is_some_and(|replica| offsets.end <= replica.machine.log.log_start()) {
+        // Since the verification began, retention or the end of tiering may have deleted the segment's objects.
+        let generation = self.tasks[&id].generation;
+        let is_listed = cx.replicas.get(group).is_none_or(|replica| {
+            let log = &replica.machine.log;
+            offsets.end > log.log_start() && log.remote.generation() == Some(generation)
+        });
+        let tiering = cx.replicas.image().and_then(|image| image.tiering().topic(image.partition_of(group)?.0.id));
+        if !is_listed || tiering.is_some_and(|tiering| generation < tiering.ended_below) {
             return self.end(id);
         }
         self.repeats.record(group, offsets.start, object, cx);
         if self.rounds.is_enabled {
             // No leader then verifies the segment before its upload has succeeded and has been counted.
-            let generation = self.tasks[&id].generation;
             propose(group, TierOperation { generation, change: TierChange::Unlist(offsets.end) }, cx);
         } else {
             self.incomplete = Some((group, offsets.start));

@@ -15,8 +15,8 @@ pub(super) fn draw_calm(scenario: &mut Scenario) {
     let needs_faults = |feature: &Feature| {
         matches!(feature, Feature::Corruption | Feature::Damage | Feature::SizedDisks | Feature::LastingFault)
     };
-    // The only founder of a cluster that grows rightly warns that it lacks `--join`.
-    let founds_alone = scenario.variations.scaling.is_some() && scenario.founders().len() == 1;
+    // The only founder of a larger cluster rightly warns that it lacks `--join`.
+    let founds_alone = scenario.nodes() > 1 && scenario.founders().len() == 1;
     let may_be_calm =
         scenario.is_focused() && !scenario.older && !founds_alone && !scenario.focus().iter().any(needs_faults);
     if !may_be_calm || !Rng::stream(scenario.seed, &[streams::CALM]).per_mille(CALM_PER_MILLE) {

@@ -11,7 +11,7 @@ use super::reach::Point;
 use crate::cli::out;
 
 /// The most events in all runs that [`select`] returns. That leaves a short search time for other runs.
-const COST_MAX: u64 = 1_300_000;
+const COST_MAX: u64 = 1_000_000;
 
 /// A run with one broker is worth this many times less, because it reaches its points without replication.
 const SINGLE_DISCOUNT: u64 = 4;

@@ -60,7 +60,10 @@ impl BitFlips {
         rt.add_to_timeline(Some(sent.to.0 - 1), text);
         Envelope::check_start(frame.first_chunk()?, FeatureLevel::NEWEST).ok()?;
         let read = Envelope::decode(frame.split_off(4).into(), FeatureLevel::NEWEST).ok()?;
-        if !is_part_of(&read, sent) {
+        // The flip may undo one in the sender's memory. The batch is then intact, because its CRC detects any two bits.
+        let unflipped = || Envelope::decode(joined(sent.encode()).slice(4..), FeatureLevel::NEWEST);
+        let is_undone = || !read.had_damaged_batch && unflipped().is_ok_and(|it| it.had_damaged_batch);
+        if !is_part_of(&read, sent) && !is_undone() {
             let message = format!("Broker {} accepts an envelope in which a bit has flipped.", sent.to);
             let details = Details::new("it rejects what has changed", "it reads other contents than were sent");
             oracles.findings.invariant("damage-accepted", sent.to, message, details);
