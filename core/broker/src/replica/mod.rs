@@ -263,12 +263,12 @@ impl Replica {
             };
             test_check!(self.checks, check::check_applied(&self.machine, before, &outcome));
             // The log omits a duplicate, but the journal now has another copy of its records, which must be erased too.
-            // A refused batch may be a late retry as well, of any earlier records.
+            // A refused batch may be a late retry as well, of any earlier records, even those of a deleted topic.
             match outcome {
                 Outcome::Produced(Ok(AppendInfo { duplicate: true, base_offset, .. })) => {
                     self.erased_below.lower(base_offset)
                 }
-                Outcome::Produced(Err(_)) => self.erased_below.lower(Offset(0)),
+                Outcome::Produced(Err(_)) => self.erased_below.lower(Offset(-1)),
                 _ => {}
             }
             if let Some(mark) = outcome.coverage_point() {
