@@ -112,7 +112,12 @@ async fn try_once(
     summary.topics = cut.image.topics().len() as u64;
     summary.partitions = cut.image.partitions() as u64;
     summary.bytes = files.iter().map(File::len).sum();
-    packer.complete(io, &Manifest { pins: cut.pins.into_values().map(|(_, pin)| pin).collect(), files }).await?;
+    packer
+        .complete(
+            io,
+            &Manifest { pins: cut.pins.into_values().map(|(_, pin)| pin).collect(), files, omitted: Vec::new() },
+        )
+        .await?;
     Ok(packer.summary.clone())
 }
 

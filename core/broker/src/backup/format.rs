@@ -5,6 +5,7 @@
 //! backups/chunks/ID/NUMBER    Bytes of files, which the run with this id has copied.
 //! backups/runs/ID/0           Marks an unfinished run, and lists the files that it may take from earlier ones.
 //! backups/runs/ID/NUMBER      Lists more files that the run has copied, for the next one if it is interrupted.
+//! backups/damaged/ID/NUMBER   Notes that the chunk with this id and number is damaged.
 //! ```
 //!
 //! No object is overwritten with other bytes, and no name is used twice, so a late deletion cannot hit a newer upload.
@@ -31,9 +32,12 @@ use crate::time::Timestamp;
 pub(super) const MANIFESTS: &str = "backups/manifests/";
 pub(super) const CHUNKS: &str = "backups/chunks/";
 pub(super) const RUNS: &str = "backups/runs/";
+pub(super) const DAMAGED: &str = "backups/damaged/";
 
 const MAGIC: &[u8; 8] = b"tideback";
 const VERSION: u32 = 1;
+/// The version of a manifest that omits partitions. A reader of version 1 would take it for damaged.
+const VERSION_WITH_OMISSIONS: u32 = 2;
 /// The length of the part that a listing reads.
 pub(super) const HEAD_BYTES: usize = 128;
 /// The stores read no larger objects.
@@ -78,7 +82,7 @@ impl fmt::Display for BackupId {
 pub(super) struct Numbered(pub(super) BackupId, pub(super) u32);
 
 impl Numbered {
-    /// Parses what follows [`CHUNKS`] or [`RUNS`].
+    /// Parses what follows [`CHUNKS`], [`RUNS`] or [`DAMAGED`].
     pub(super) fn parse(name: &str) -> Option<Self> {
         let (id, number) = name.split_once('/')?;
         let parsed = Self(BackupId::parse(id)?, number.parse().ok()?);
@@ -101,10 +105,10 @@ pub struct Summary {
     /// The feature level, on which the formats of the files depend.
     #[prost(uint32, tag = "3")]
     pub level: u32,
-    /// The number of topics, with the internal ones.
+    /// The number of topics, with the internal ones and without the excluded ones.
     #[prost(uint64, tag = "4")]
     pub topics: u64,
-    /// The number of their partitions.
+    /// The number of partitions that the backup holds.
     #[prost(uint64, tag = "5")]
     pub partitions: u64,
     /// The size of all files.
@@ -113,6 +117,12 @@ pub struct Summary {
     /// The bytes that this run has added to the store.
     #[prost(uint64, tag = "7")]
     pub new_bytes: u64,
+    /// The number of partitions that could not be copied.
+    #[prost(uint64, tag = "8")]
+    pub missing_partitions: u64,
+    /// The number of partitions of the topics that the operator has excluded.
+    #[prost(uint64, tag = "9")]
+    pub excluded_partitions: u64,
 }
 
 impl Summary {
@@ -129,7 +139,9 @@ impl Summary {
         bytes.advance(MAGIC.len());
         let version = bytes.get_u32();
         match unseal(bytes, version) {
-            Some(message) if version == VERSION => Self::decode(message).map_err(|_| damaged(name)),
+            Some(message) if matches!(version, VERSION | VERSION_WITH_OMISSIONS) => {
+                Self::decode(message).map_err(|_| damaged(name))
+            }
             Some(_) => Err(newer(name)),
             None => Err(damaged(name)),
         }
@@ -145,9 +157,9 @@ pub(super) fn newer(name: &str) -> Error {
 }
 
 /// The CRC covers the version too, so that damage is not taken for a newer format.
-fn seal(message: &[u8], out: &mut Vec<u8>) {
+fn seal(message: &[u8], version: u32, out: &mut Vec<u8>) {
     out.put_u32(message.len() as u32);
-    out.put_u32(crc32c::crc32c_append(VERSION, message));
+    out.put_u32(crc32c::crc32c_append(version, message));
     out.put_slice(message);
 }
 
@@ -164,15 +176,34 @@ pub(super) struct Manifest {
     pub(super) pins: Vec<Pin>,
     #[prost(message, repeated, tag = "2")]
     pub(super) files: Vec<File>,
+    /// The partitions of the controller's image that have neither a pin nor files.
+    #[prost(message, repeated, tag = "3")]
+    pub(super) omitted: Vec<Omitted>,
+}
+
+/// A partition that a backup lacks.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct Omitted {
+    #[prost(uint64, tag = "1")]
+    pub(super) group: u64,
+    /// Whether the operator has excluded its topic. Otherwise, it could not be copied.
+    #[prost(bool, tag = "2")]
+    pub(super) is_excluded: bool,
 }
 
 impl Manifest {
+    /// Returns a marker that lists these files.
+    pub(super) fn marker(files: Vec<File>) -> Self {
+        Self { files, ..Self::default() }
+    }
+
     /// Returns the request that stores the manifest as `name`.
     pub(super) fn put(&self, name: String, summary: &Summary) -> Result<Op, Error> {
-        let mut bytes = [&MAGIC[..], &VERSION.to_be_bytes()].concat();
-        seal(&summary.encode_to_vec(), &mut bytes);
+        let version = if self.omitted.is_empty() { VERSION } else { VERSION_WITH_OMISSIONS };
+        let mut bytes = [&MAGIC[..], &version.to_be_bytes()].concat();
+        seal(&summary.encode_to_vec(), version, &mut bytes);
         bytes.resize(HEAD_BYTES, 0);
-        seal(&self.encode_to_vec(), &mut bytes);
+        seal(&self.encode_to_vec(), version, &mut bytes);
         if bytes.len() > OBJECT_BYTES_MAX {
             return Err(Error::Refused("the cluster is too large: its list of files exceeds 256 MiB".to_owned()));
         }
@@ -181,7 +212,8 @@ impl Manifest {
 
     pub(super) fn decode_object(name: &str, bytes: Bytes) -> Result<(Summary, Self), Error> {
         let summary = Summary::decode_head(name, bytes.clone())?;
-        let manifest = unseal(bytes.slice(HEAD_BYTES..), VERSION).and_then(|message| Self::decode(message).ok());
+        let version = bytes.slice(MAGIC.len()..).get_u32();
+        let manifest = unseal(bytes.slice(HEAD_BYTES..), version).and_then(|message| Self::decode(message).ok());
         let is_valid = |it: &Self| it.files.iter().flat_map(|file| &file.extents).all(|extent| extent.len > 0);
         Ok((summary, manifest.filter(is_valid).ok_or_else(|| damaged(name))?))
     }

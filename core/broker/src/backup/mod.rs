@@ -15,6 +15,7 @@ mod catalog;
 mod contents;
 mod create;
 mod cut;
+mod damage;
 mod directory;
 mod format;
 mod host;

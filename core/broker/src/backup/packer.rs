@@ -70,7 +70,7 @@ impl Packer {
         }
         let summary = Summary { cluster: cluster.0.to_vec().into(), ..Summary::default() };
         let files = sources.iter().flat_map(|(_, files)| files.clone()).collect();
-        io.run(Manifest { pins: Vec::new(), files }.put(Numbered(run, 0).under(RUNS), &summary)?).await?;
+        io.run(Manifest::marker(files).put(Numbered(run, 0).under(RUNS), &summary)?).await?;
 
         let mut known: BTreeMap<Place, Vec<File>> = BTreeMap::new();
         if !sources.is_empty() {
@@ -169,7 +169,7 @@ impl Packer {
             io.flush().await?;
             let name = Numbered(self.run, self.markers).under(RUNS);
             self.markers += 1;
-            io.run(Manifest { pins: Vec::new(), files }.put(name, &self.summary)?).await?;
+            io.run(Manifest::marker(files).put(name, &self.summary)?).await?;
         }
         let now = io.now();
         self.next_save = now + SAVE_EVERY.max(Duration(now.since(self.started).0 / 10));

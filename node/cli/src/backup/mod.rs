@@ -1,5 +1,6 @@
 //! `tidelog backup`: creates, lists, verifies, restores and deletes backups. The core makes all decisions.
 
+mod create;
 pub(crate) mod host;
 mod restore;
 
@@ -8,10 +9,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tidelog_broker::backup::{self, Backup, BackupId, CreateOptions, Error, Host as _, Summary};
+use tidelog_broker::backup::{self, Backup, BackupId, Error, Host as _, Summary};
 use tidelog_client::{Operation, Outcome, PartitionOperation, call};
 use tidelog_protocol::time::{Duration, Timestamp};
-use tidelog_service::host::random;
 use tidelog_service::warn;
 
 use crate::client::{ClientArgs, print_json, print_result, request};
@@ -20,7 +20,6 @@ use crate::output::{self, Rows};
 use crate::values;
 use host::{CommandHost, Stores, block_on};
 
-const CHUNK_BYTES: usize = 8 * 1024 * 1024;
 const PAUSED: &str = "tidelog.restore.paused";
 
 /// Arguments of `tidelog backup`.
@@ -36,7 +35,7 @@ enum BackupCommand {
     ///
     /// The backup has all topics, offsets, transactions, users, ACLs, schemas, connectors and queries as they were at one
     /// instant. Keep it as private as a data directory. Repeat an interrupted command to continue it.
-    Create(CreateArgs),
+    Create(create::CreateArgs),
     /// List the backups in a store, oldest first
     List(StoreArgs),
     /// Read and check a whole backup, without a cluster
@@ -69,24 +68,6 @@ struct StoreArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-struct CreateArgs {
-    /// Write to this folder, or to the store that the rsm.config.* settings in this file name
-    #[arg(long, value_name = "STORE")]
-    store: PathBuf,
-    /// Read the remote segments of tiered topics from this store, which is given in the same way
-    #[arg(long, value_name = "STORE")]
-    remote_store: Option<PathBuf>,
-    /// Read at most this many bytes per second, as in 50MB [default: no limit]
-    #[arg(long, value_name = "BYTES", value_parser = values::size::<u64>(1_000..=1 << 40))]
-    rate: Option<u64>,
-    /// Copy everything, and use no data of earlier backups
-    #[arg(long)]
-    full: bool,
-    #[command(flatten)]
-    client: ClientArgs,
-}
-
-#[derive(Clone, Debug, Args)]
 struct PruneArgs {
     #[command(flatten)]
     store: StoreArgs,
@@ -112,7 +93,7 @@ pub(crate) fn parse_choice(text: &str) -> Result<Choice, &'static str> {
 
 pub(crate) fn run(args: &BackupArgs) -> Result<(), CommandError> {
     match &args.command {
-        BackupCommand::Create(args) => create(args),
+        BackupCommand::Create(args) => create::run(args),
         BackupCommand::List(args) => list(args),
         BackupCommand::Verify { store, backup } => verify(store, backup.unwrap_or_default()),
         BackupCommand::Restore(args) => restore::run(args),
@@ -137,27 +118,6 @@ fn describe(id: BackupId, summary: &Summary, now: Timestamp) -> Value {
         "partitions": summary.partitions,
         "bytes": summary.bytes,
         "new_bytes": summary.new_bytes,
-    })
-}
-
-fn create(args: &CreateArgs) -> Result<(), CommandError> {
-    args.client.run_on_brokers(args.client.config(), async |driver| {
-        let mut stores = Stores::open(&args.store, true)?;
-        args.remote_store.iter().try_for_each(|path| stores.set_remote(path, false))?;
-        let host = &mut CommandHost::with_client(stores, driver);
-        let id = BackupId::new(host.now().wall, u64::from_le_bytes(random()));
-        let timeout = Duration::from_secs(args.client.timeout.into());
-        let options = CreateOptions { id, timeout, rate: args.rate, is_full: args.full, chunk_bytes: CHUNK_BYTES };
-        let summary = backup::create(host, options).await.map_err(|error| match error {
-            Error::Changed(..) => format!("could not create a backup: {error}; see `tidelog cluster health`, or raise --timeout"),
-            _ => format!("could not create a backup: {error}"),
-        })?;
-        let Summary { topics, partitions, bytes, new_bytes, .. } = summary;
-        let text = format!(
-            "created backup {id} at {}: {topics} topics, {partitions} partitions, {bytes} bytes, {new_bytes} of them new",
-            time_text(summary.time_ms)
-        );
-        print_result(args.client.json, &describe(id, &summary, host.now().wall), &text)
     })
 }
 
