@@ -311,7 +311,7 @@ impl Copier<'_, '_> {
                     name(remote, object)
                 )),
                 Failure::Refused(reason) => Error::Refused(format!("{file}: {reason}")),
-                Failure::Failed(_) => failure.into(),
+                Failure::Failed(_) | Failure::Unreadable(_) | Failure::Protected(_) => failure.into(),
             }
         };
         let mut reads = Reads::new(segments.iter().map(|it| get(name(it, it.2.summary()))));

@@ -1,6 +1,6 @@
 //! The interface between a command and its host, and the queues that keep several operations in flight.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
 
 use bytes::Bytes;
@@ -41,6 +41,8 @@ pub struct Output {
     pub bytes: Bytes,
     /// The names and sizes in a page of a listing.
     pub objects: Vec<(String, u64)>,
+    /// The names among them that the page shows in an archive, from which they cannot be read.
+    pub archived: Vec<String>,
     /// The token of the next page.
     pub next: Option<String>,
 }
@@ -54,6 +56,11 @@ pub enum Failure {
     Failed(String),
     /// A repetition would fail too.
     Refused(String),
+    /// This object cannot be read, and a repetition would fail too: it is archived, denied or on a faulty medium. The
+    /// rest of the store is accessible, and the object may be intact.
+    Unreadable(String),
+    /// The store does not delete or replace this object until a retention period or a hold ends.
+    Protected(String),
 }
 
 /// The result of an [`Op`].
@@ -89,7 +96,7 @@ impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Missing => Self::Io("an object has disappeared from the store".to_owned()),
-            Failure::Failed(reason) => Self::Io(reason),
+            Failure::Failed(reason) | Failure::Unreadable(reason) | Failure::Protected(reason) => Self::Io(reason),
             Failure::Refused(reason) => Self::Refused(reason),
         }
     }
@@ -180,19 +187,45 @@ impl<'a> Io<'a> {
         Ok(())
     }
 
+    /// Deletes objects of the backups' store, several at a time. Returns their results in order, whichever fail.
+    pub(super) async fn delete_all(&mut self, names: &[String]) -> Vec<Result<(), Failure>> {
+        let mut deletions = Reads::new(names.iter().map(|name| Op::Store(StoreCommand::Delete { name: name.clone() })));
+        let mut results = Vec::new();
+        for _ in names {
+            results.push(deletions.next(self).await.map(drop));
+        }
+        results
+    }
+
     /// Returns what follows `prefix` in each name below it, with the object's size.
     pub(super) async fn list(&mut self, to: fn(StoreCommand) -> Op, prefix: &str) -> Result<Vec<(String, u64)>, Error> {
-        let mut all = Vec::new();
+        Ok(self.listing(to, prefix).await?.objects)
+    }
+
+    /// Like [`Self::list`], and also returns which objects are archived.
+    pub(super) async fn listing(&mut self, to: fn(StoreCommand) -> Op, prefix: &str) -> Result<Listing, Error> {
+        let relative = |name: &str| name.strip_prefix(prefix).map(str::to_owned);
+        let mut all = Listing::default();
         let mut page = None;
         loop {
-            let Output { objects, next, .. } = self.run(to(StoreCommand::List { prefix: prefix.into(), page })).await?;
-            all.extend(objects.iter().filter_map(|(name, size)| Some((name.strip_prefix(prefix)?.to_owned(), *size))));
-            if next.is_none() {
+            let output = self.run(to(StoreCommand::List { prefix: prefix.into(), page })).await?;
+            all.objects.extend(output.objects.iter().filter_map(|(name, size)| Some((relative(name)?, *size))));
+            all.archived.extend(output.archived.iter().filter_map(|name| relative(name)));
+            if output.next.is_none() {
                 return Ok(all);
             }
-            page = next;
+            page = output.next;
         }
     }
+}
+
+/// The objects below a prefix, named by what follows it.
+#[derive(Default, Debug)]
+pub(super) struct Listing {
+    /// The name and the size of each object.
+    pub(super) objects: Vec<(String, u64)>,
+    /// The names of those that are listed as archived. S3 does not show the archives of Intelligent-Tiering.
+    pub(super) archived: BTreeSet<String>,
 }
 
 /// Runs reads ahead of their use, and returns their results in order.
