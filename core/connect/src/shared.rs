@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tidelog_protocol::restored::RestoredCluster;
 
 use crate::{Settings, SourceOffsets, TargetState};
 
@@ -68,6 +69,8 @@ pub struct SharedState {
     pub worker: String,
     /// The ids of all workers.
     pub workers: Vec<String>,
+    /// Set if the Kafka cluster was restored from a backup.
+    pub restored: Option<RestoredCluster>,
     /// Whether this worker leads the group.
     pub is_leader: bool,
     /// Whether acknowledged writes may be missing.

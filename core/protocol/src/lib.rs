@@ -34,6 +34,7 @@ pub mod level;
 pub mod limits;
 pub mod mutants;
 pub mod request_faults;
+pub mod restored;
 pub mod rng;
 pub mod security;
 pub mod time;

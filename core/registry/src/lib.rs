@@ -22,6 +22,7 @@
 mod annotations;
 mod api;
 mod call;
+mod ids;
 mod jobs;
 mod parsed;
 mod record;

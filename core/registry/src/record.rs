@@ -1,6 +1,5 @@
 //! The keys and values of the topic, in the format of Confluent's registry.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -8,6 +7,7 @@ use serde_json::{Map, Value as Json, json};
 use tidelog_schemas::{Guid, Reference, SchemaType, Value};
 
 use crate::annotations::{self, Metadata};
+use crate::ids::HighestIds;
 use crate::subject::{self, DEFAULT_CONTEXT};
 
 /// The only tenant of a registry that is not in Confluent's cloud.
@@ -263,7 +263,7 @@ pub(crate) struct Marker {
     /// The latest writers, each with the offset of its latest marker.
     pub(crate) writers: Vec<(String, i64)>,
     /// The highest id that each context has ever had. Compaction removes the schemas that were deleted.
-    pub(crate) highest_ids: BTreeMap<String, i32>,
+    pub(crate) highest_ids: HighestIds,
 }
 
 impl Marker {
@@ -272,7 +272,7 @@ impl Marker {
         Some(Self {
             updates: serde_json::from_value(json.remove("updates")?).ok()?,
             writers: serde_json::from_value(json.remove("writers")?).ok()?,
-            highest_ids: serde_json::from_value(json.remove("highestIds")?).ok()?,
+            highest_ids: HighestIds::take(&mut json)?,
         })
     }
 
@@ -283,6 +283,8 @@ impl Marker {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        json!({ "updates": self.updates, "writers": self.writers, "highestIds": self.highest_ids }).to_string().into()
+        let mut json = json!({ "updates": self.updates, "writers": self.writers });
+        self.highest_ids.put(&mut json);
+        json.to_string().into()
     }
 }

@@ -364,6 +364,9 @@ impl Registry {
     /// Decides the queued requests in order, each on the state that the earlier ones leave. Then restores the state.
     fn start_write(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let highest_ids = self.state.highest_ids.clone();
+        if let Some(cluster) = self.state.restored {
+            self.state.highest_ids.skip(cluster);
+        }
         let mut updates = self.replay.cleanup(&self.store.table);
         let mut undo = Vec::new();
         let mut bytes = 0;

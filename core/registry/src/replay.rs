@@ -43,6 +43,7 @@ impl Replay {
 
     /// Applies what the table has read since the last call.
     pub(crate) fn follow(&mut self, table: &mut Table, state: &mut State) {
+        state.restored = table.restored_cluster();
         let mut events: Vec<Event> = table.take_tombstones().into_iter().map(|(key, at)| (at, key, None)).collect();
         for spelling in table.take_changed() {
             if let Some(entry) = table.entries().get(&spelling) {
@@ -99,11 +100,10 @@ impl Replay {
     }
 
     fn apply_marker(&mut self, offset: i64, value: &[u8], state: &mut State) {
-        let Some(mut marker) = Marker::parse(value) else { return };
-        if self.mutants.planted(Mutant::SchemaIdReused) {
-            marker.highest_ids.clear();
+        let Some(marker) = Marker::parse(value) else { return };
+        if !self.mutants.planted(Mutant::SchemaIdReused) {
+            state.highest_ids.merge(&marker.highest_ids);
         }
-        marker.highest_ids.iter().for_each(|(context, id)| state.raise_highest_id(context, *id));
         // The marker counts its updates instead of naming an offset, which would be wrong in a mirror of the topic.
         let end = (offset + 1).saturating_add_unsigned(marker.updates as u64);
         self.marker = Some((marker, end));

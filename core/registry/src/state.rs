@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
+use tidelog_protocol::restored::RestoredCluster;
 use tidelog_schemas::Guid;
 
+use crate::ids::HighestIds;
 use crate::record::{Content, Key, Record, Version};
 use crate::subject;
 
@@ -31,8 +33,9 @@ pub(crate) struct State {
     referrers: BTreeSet<(VersionName, VersionName)>,
     /// The configs, modes and contexts.
     others: BTreeMap<Key, Map<String, Json>>,
-    /// For each context. Deleting a schema does not lower it.
-    pub(crate) highest_ids: BTreeMap<String, i32>,
+    pub(crate) highest_ids: HighestIds,
+    /// Set if the topic's cluster was restored from a backup.
+    pub(crate) restored: Option<RestoredCluster>,
 }
 
 impl State {
@@ -51,7 +54,7 @@ impl State {
         let known = self.version(&new.subject, new.version).filter(|old| old.id == new.id).cloned();
         let position = known.and_then(|old| self.ids.get(&id)?.iter().position(|it| Arc::ptr_eq(it, &old)));
         let previous = self.remove(&new.subject, new.version);
-        self.raise_highest_id(new.context(), new.id);
+        self.highest_ids.raise(new.context(), new.id);
         for reference in new.qualified_references() {
             self.referrers.insert(((reference.subject, reference.version), (new.subject.clone(), new.version)));
         }
@@ -83,9 +86,9 @@ impl State {
         Some(old)
     }
 
-    pub(crate) fn raise_highest_id(&mut self, context: &str, id: i32) {
-        let highest = self.highest_ids.entry(context.to_owned()).or_default();
-        *highest = id.max(*highest);
+    /// Returns the id after which a new schema of a context gets its own.
+    pub(crate) fn highest_id(&self, context: &str) -> i32 {
+        self.highest_ids.get(context, self.restored)
     }
 
     /// Returns the number of subjects and of ids, including the soft-deleted ones.

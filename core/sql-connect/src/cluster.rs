@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_connect::shared::{SharedState, SharedTask};
+use tidelog_protocol::restored::RestoredCluster;
 use tidelog_sql::analyze::Change;
 use tidelog_sql::catalog::{Catalog, Edit, Query};
 use tidelog_sql::plan::StoredError;
@@ -16,6 +17,19 @@ use crate::preparation::{BINDING_KEY, Known, Preparation};
 use crate::results::ResultsTopic;
 use crate::service::{Service, connector_name};
 use crate::status::QueryStatus;
+
+/// A restored cluster takes the numbers of its queries from one of this many blocks, each of this size.
+const BLOCKS: u64 = 1_000_000;
+const BLOCK_NUMBERS: u64 = 100_000;
+
+/// Returns the first number from `next` on that belongs to a restored cluster. The number itself thus shows whether the
+/// ones that other clusters may have issued since the backup were skipped. The original has the first block.
+fn own_number(cluster: RestoredCluster, next: u64) -> u64 {
+    let own = 1 + cluster.random() % (BLOCKS - 1);
+    let block = next / BLOCK_NUMBERS;
+    let skipped = (own + BLOCKS - block % BLOCKS) % BLOCKS;
+    next.max((block + skipped).saturating_mul(BLOCK_NUMBERS))
+}
 
 /// A server's view of its service. Cloning is cheap.
 #[derive(Clone, Debug)]
@@ -54,15 +68,15 @@ impl Cluster {
             return Ok(());
         }
         let records = std::mem::take(&mut state.records);
-        if state.version != self.state.version {
-            self.set_records(records)?;
+        if state.version != self.state.version || state.restored != self.state.restored {
+            self.set_records(records, state.restored)?;
         }
         self.state = Arc::new(state);
         Ok(())
     }
 
     /// Decodes only the records that have changed.
-    fn set_records(&mut self, all: Vec<(String, Bytes)>) -> Result<(), StoredError> {
+    fn set_records(&mut self, all: Vec<(String, Bytes)>, restored: Option<RestoredCluster>) -> Result<(), StoredError> {
         let mut records = BTreeMap::new();
         for (key, value) in all {
             records.insert(key, value);
@@ -86,6 +100,9 @@ impl Cluster {
                     catalog.apply(edit);
                 }
             }
+        }
+        if let Some(cluster) = restored {
+            catalog.apply(Edit::NextQuery(own_number(cluster, next_query)));
         }
         self.catalog = Arc::new(catalog);
         self.bindings = Arc::new(bindings);

@@ -19,6 +19,7 @@ mod damage;
 mod directory;
 mod format;
 mod host;
+mod ids;
 mod packer;
 mod prune;
 mod records;

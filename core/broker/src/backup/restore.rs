@@ -6,18 +6,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
+use tidelog_protocol::restored::RestoredCluster;
 
 use super::Error;
 use super::contents::{Backup, decode_machine, describe, reads_of, remote_prefix};
 use super::directory;
 use super::format::{Extent, File, Kind};
 use super::host::{Host, Io, Op, Progress, Reads};
+use super::ids::{first_term, skip_epochs};
 use super::token::Token;
 use crate::controller::image::Image;
 use crate::controller::move_queries::Owner;
 use crate::controller::restore;
 use crate::formation::BootstrapRecord;
-use crate::id::{ClusterId, DirectoryId, FileId, FileIds, Index, NodeId, RaftGroupId, Term};
+use crate::id::{ClusterId, DirectoryId, FileId, FileIds, Index, NodeId, RaftGroupId};
 use crate::journal::Mark;
 use crate::log::RemoteSegment;
 use crate::object_store::{StoreCommand, names};
@@ -27,8 +29,6 @@ use crate::remote_segments::summary::Summary;
 use crate::replica::CheckpointBody;
 use crate::rng::mix;
 
-/// How far each term advances, so that the leader epochs exceed those that clients have seen since the backup.
-const TERMS_SKIPPED: u64 = 10_000;
 /// The remote segments whose summaries are read and written at once.
 const REMOTE_BATCH: usize = 16;
 
@@ -37,6 +37,7 @@ const REMOTE_BATCH: usize = 16;
 pub struct Restore<'a> {
     backup: &'a Backup,
     node: NodeId,
+    cluster: RestoredCluster,
     /// The metadata of the restored cluster.
     pub image: Box<Image>,
     /// Its id and its founders.
@@ -67,9 +68,9 @@ impl<'a> Restore<'a> {
         }
         let directory = *nodes.get(&node)?;
         let mut image = backup.image.clone();
-        let cluster = restore::cluster_id(image.cluster(), token.random);
+        let cluster = RestoredCluster::new(image.cluster(), token.random);
         let bootstrap = restore::rewrite(&mut image, cluster, &nodes, backup.has_remote_segments());
-        Some(Self { backup, node, image, bootstrap, directory })
+        Some(Self { backup, node, cluster, image, bootstrap, directory })
     }
 
     /// Returns the initial Raft configuration of a group, if this node is in it.
@@ -101,6 +102,7 @@ impl<'a> Restore<'a> {
         let version = self.image.level().formats().checkpoint;
         let own = || backup.groups().filter_map(|group| Some((group, self.conf(group)?)));
         let mut reads = backup.state_reads(own().map(|(group, _)| group));
+        let applied_term = first_term(backup, self.cluster);
         let mut checkpoints = Vec::new();
         let mut pieces = Vec::new();
         let mut written = BTreeSet::new();
@@ -114,6 +116,7 @@ impl<'a> Restore<'a> {
                 *log.state() = machine.state(version);
                 applied = self.image.applied();
             }
+            skip_epochs(&self.image, self.cluster, group, log.state())?;
             let (blob, manifest) = log.renumber(&mut ids);
             io.change(Op::Write(manifest.state, 0, blob)).await?;
             written.insert(manifest.state);
@@ -127,7 +130,7 @@ impl<'a> Restore<'a> {
                 written.insert(local.id);
             }
             let body = CheckpointBody { version, manifest, conf }.encode(Owner(None));
-            checkpoints.push((group, Mark { applied, applied_term: Term(pin.term + TERMS_SKIPPED), body }));
+            checkpoints.push((group, Mark { applied, applied_term, body }));
         }
         let bytes = pieces.iter().map(|(.., extent)| u64::from(extent.len)).sum();
         if is_repeated {

@@ -4,41 +4,39 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidelog_protocol::restored::RestoredCluster;
+
 use super::configs::dynamic::RESTORE_PAUSED;
 use super::image::{BrokerInfo, Controller, Image, OriginWindow, PartitionInfo};
 use super::members::MembersState;
 use super::moves::MovesState;
 use super::{growth, placement};
 use crate::formation::{BootstrapRecord, InitialVoter};
-use crate::id::{ClusterId, DirectoryId, Index, NodeId, ReplicaId};
+use crate::id::{DirectoryId, Index, NodeId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::membership::Profile;
 use crate::security::state::BrokerListeners;
 
-/// How far the log index advances. Topic ids and producer ids derive from it, and clients may still have those that the
-/// original cluster issued after the backup.
-const INDEXES_SKIPPED: u64 = 1 << 24;
-
-/// Returns the id of a restored cluster. It keeps the half of the original's from which topic ids derive.
-pub(crate) fn cluster_id(original: ClusterId, random: u64) -> ClusterId {
-    ClusterId((u128::from_be_bytes(original.0) >> 64 << 64 | u128::from(random)).to_be_bytes())
-}
+/// The highest log index to which a restore skips. Producer ids then stay exact as the numbers of JSON.
+const SKIPPED_INDEX_MAX: u64 = 1 << 43;
 
 /// Returns whether the cluster was restored, and has not been resumed.
 pub(crate) fn is_paused(image: &Image) -> bool {
     image.dynamic_value(None, RESTORE_PAUSED).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// Turns `image` into that of the paused cluster `cluster` on `nodes`, and returns its bootstrap record. Without
+/// Turns `image` into that of the paused cluster `restored` on `nodes`, and returns its bootstrap record. Without
 /// `has_remote_segments`, the cluster starts with no object store and adopts any.
 pub(crate) fn rewrite(
     image: &mut Image,
-    cluster: ClusterId,
+    restored: RestoredCluster,
     nodes: &BTreeMap<NodeId, DirectoryId>,
     has_remote_segments: bool,
 ) -> BootstrapRecord {
+    let cluster = restored.id();
     image.cluster = cluster;
-    image.pass(Index(image.applied.0 + INDEXES_SKIPPED));
+    // Topic ids and producer ids derive from the index.
+    image.pass(Index(restored.skip(image.applied.0, SKIPPED_INDEX_MAX)));
     image.set_level(image.level.max(FeatureLevel::RESTORES));
     let brokers = |image: &Image| -> Vec<NodeId> {
         image.controllers.keys().copied().filter(|node| image.role(*node).is_broker()).collect()

@@ -2,6 +2,7 @@
 
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::restored::RestoredCluster;
 use tidelog_protocol::time::{Duration, Instant};
 
 use super::notice::{Notice, Notices, Problem, RETRY};
@@ -37,6 +38,7 @@ pub(super) struct Setup {
     pub(super) problem: Problem,
     absent_since: Option<Instant>,
     pub(super) is_deleted: bool,
+    pub(super) restored: Option<RestoredCluster>,
 }
 
 impl Setup {
@@ -53,6 +55,7 @@ impl Setup {
             problem: Problem::default(),
             absent_since: None,
             is_deleted: false,
+            restored: None,
         }
     }
 
@@ -90,7 +93,10 @@ impl Setup {
         use ErrorCode::{InvalidConfig, InvalidPartitions, InvalidReplicationFactor, InvalidTopicException};
         (self.call, self.next_at) = (None, now);
         match (std::mem::replace(&mut self.step, Step::Describe), result) {
-            (_, Ok(Outcome::Cluster { topics, .. })) => self.on_described(now, topics.first(), out)?,
+            (_, Ok(Outcome::Cluster { cluster_id, topics, .. })) => {
+                self.restored = cluster_id.as_deref().and_then(RestoredCluster::parse);
+                self.on_described(now, topics.first(), out)?;
+            }
             (_, Ok(Outcome::TopicConfigs { entries, .. })) => {
                 self.check_configs(&entries)?;
                 self.problem.clear();

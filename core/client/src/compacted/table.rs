@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::restored::RestoredCluster;
 use tidelog_protocol::time::{Duration, Instant, Timestamp};
 
 use super::end_offsets::EndOffsets;
@@ -133,6 +134,11 @@ impl Table {
     /// Returns the topic's name.
     pub fn name(&self) -> &str {
         &self.setup.topic.name
+    }
+
+    /// Returns the topic's cluster if that was restored from a backup. This is known before any record is read.
+    pub fn restored_cluster(&self) -> Option<RestoredCluster> {
+        self.setup.restored
     }
 
     /// Returns the latest record of a key, unless it is a tombstone.

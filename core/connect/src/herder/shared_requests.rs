@@ -239,6 +239,7 @@ fn state(cluster: &Cluster, connectors: &Connectors, tasks: &impl Tasks) -> Shar
         stopping: assigned.filter(|name| connectors.get(name).is_none()).cloned().collect(),
         worker: cluster.worker.clone(),
         workers: cluster.members.all().iter().map(|member| member.worker.clone()).collect(),
+        restored: cluster.store.table.restored_cluster(),
         is_leader: cluster.members.is_leader(),
         is_stale: false,
     }

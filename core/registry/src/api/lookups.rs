@@ -53,7 +53,7 @@ pub(crate) fn has_exact_match(state: &State, call: &Call) -> bool {
 pub(super) fn by_id(cx: &mut Context<'_>, call: &Call, subject: &str, id: i32, part: Part) -> Outcome<Response> {
     let Some(found) = find_by_id(cx.state, subject, id) else {
         let error = schema_not_found(id);
-        let max_id = cx.state.highest_ids.get(subject::context_of(subject)).copied().unwrap_or(0);
+        let max_id = cx.state.highest_id(subject::context_of(subject));
         // `tidelog schema copy` needs it even if the context has no schema left.
         return Err(if call.flag("fetchMaxId") { with_member(error, "maxId", max_id) } else { error });
     };
@@ -81,7 +81,7 @@ pub(super) fn by_id(cx: &mut Context<'_>, call: &Call, subject: &str, id: i32, p
                 _ => true,
             });
             if call.flag("fetchMaxId") {
-                members.insert("maxId".to_owned(), json!(cx.state.highest_ids.get(found.context())));
+                members.insert("maxId".to_owned(), json!(cx.state.highest_id(found.context())));
             }
             Response::json(members)
         }

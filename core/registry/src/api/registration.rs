@@ -147,7 +147,7 @@ fn new_version(state: &State, submission: &Submission<'_>, text: Arc<str>) -> Ou
     if let Some(holder) = as_sent().and_then(|id| state.holders(context, id).first()) {
         return Ok(Version::new(subject, version, holder.id, holder.content.clone()));
     }
-    let id = state.highest_ids.get(context).copied().unwrap_or(0).checked_add(1);
+    let id = state.highest_id(context).checked_add(1);
     let id = id.ok_or_else(|| not_permitted(format!("Context {context} has reached the highest id.")))?;
     Ok(Version::new(subject, version, id, content))
 }

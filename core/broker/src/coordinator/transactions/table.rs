@@ -179,6 +179,15 @@ impl Transactions {
         self.ids.insert(id, stored);
     }
 
+    /// Uses up the epochs of every producer id, because a restored table does not know which ones were issued. No
+    /// producer can then continue, and the next one of each transactional id gets a new producer id.
+    pub(crate) fn fence_producers(&mut self) {
+        for stored in self.ids.values_mut() {
+            stored.metadata.producer.epoch = i16::MAX;
+            stored.metadata.previous = None;
+        }
+    }
+
     /// Encodes the whole table for a checkpoint.
     pub(crate) fn encode(&self) -> Bytes {
         let ids = self.iter().map(|(id, stored)| WireTransaction {

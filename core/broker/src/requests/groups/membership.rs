@@ -1,6 +1,8 @@
 //! Converts between the membership APIs (JoinGroup, SyncGroup, Heartbeat and LeaveGroup) and the version-independent
 //! types of the group state machine.
 
+use tidelog_protocol::restored::RestoredCluster;
+
 use super::{Caller, Cx, heartbeats};
 use crate::coordinator::groups::classic::{Join, Reply};
 use crate::coordinator::groups::write::Identity;
@@ -40,7 +42,9 @@ pub(super) fn is_single_leave(caller: &Caller) -> bool {
 /// Returns a member id that starts with `name`. It is unique because an origin is never issued twice.
 pub(super) fn new_member_id(cx: &mut Cx<'_>, name: &str) -> String {
     let origin = cx.ids.next_origin();
-    let boot = origin.boot as u32;
+    // The boot counters of a restored cluster start again.
+    let restored = cx.view.image().and_then(|image| RestoredCluster::of(image.cluster()));
+    let boot = (origin.boot ^ restored.map_or(0, RestoredCluster::random)) as u32;
     let high = (origin.sequence >> 48) as u16;
     let low = origin.sequence & 0xffff_ffff_ffff;
     format!("{name}-{:08x}-{:04x}-{:04x}-{high:04x}-{low:012x}", origin.node.0, boot >> 16, boot & 0xffff)
