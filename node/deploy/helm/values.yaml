@@ -39,6 +39,27 @@ tieredStorage:
   #   azure: accountKey
   secretName: ""
 
+# A CronJob that creates a backup, verifies it, and only then deletes old ones. See docs/operate/backup.md.
+backup:
+  # When it runs, such as "0 3 * * *". It turns the CronJob on.
+  schedule: ""
+  # The store is one of these. The first is an existing PersistentVolumeClaim.
+  claimName: ""
+  # The second is a Secret with the rsm.config.* settings of a bucket under the key `properties`. Its other keys are
+  # files in /etc/tidelog/backup-store.
+  storeSecretName: ""
+  # The age at which backups are deleted.
+  keep: 30d
+  # A Secret with the job's client settings under the key `properties`. Its other keys are files in /etc/tidelog/client.
+  # By default the job logs in as sasl.user. It needs this Secret for a client certificate or OAuth.
+  configSecretName: ""
+  # Further flags of `tidelog backup create`, such as --rate=50MB.
+  extraArgs: []
+  # By default, the brokers' ServiceAccount. The job also has their extraEnv, podLabels and podAnnotations.
+  serviceAccountName: ""
+  resources:
+    requests: { cpu: 100m, memory: 512Mi }
+
 tls:
   # A Secret with tls.crt, tls.key and ca.crt. It turns on TLS for clients, between brokers and on the admin port.
   # The certificate must allow server and client use, and cover these names:

@@ -39,6 +39,9 @@ def get(*arguments: str) -> Any:
 
 def directory_of(pod: Object, source: Object) -> Path:
     name, group = f"{source['name']}-{pod['metadata']['name']}", pod["spec"]["securityContext"]["fsGroup"]
+    if "configMap" in source:
+        data = get("configmap", source["configMap"]["name"]).get("data", {})
+        return volume(name, group, {key: data[key].encode() for key in data})
     if "secret" not in source:
         return volume(name, group)
     data = get("secret", source["secret"]["secretName"])["data"]
@@ -66,9 +69,7 @@ def container_of(pod: Object, address: str) -> Container:
     probes = [["curl", "--fail", "--cacert", "certs/ca.crt", url] for url in urls]
     user = "{runAsUser}:{runAsGroup}".format(**spec["securityContext"])
     container = Container(host, address, environment, mounts, probes, arguments, user)
-    # A settings file names other mounts.
-    for file in (directory / "properties" for directory in mounts.values() if (directory / "properties").exists()):
-        file.write_text(container.localize(file.read_text()))
+    container.localize_files()
     return container
 
 
@@ -113,6 +114,64 @@ def rest_urls(release: str, scheme: str) -> list[str]:
     return [f"{scheme}://{release}.{DOMAIN}:{ports[name]}" for name in ("schema-registry", "rest-proxy")]
 
 
+def run_backup_job(release: str, store: Path) -> list[str]:
+    """Runs a pod of the CronJob as a kubelet would, and returns the names of the containers that have succeeded."""
+    cron_job = get("cronjob", f"{release}-backup")["spec"]
+    assert cron_job["concurrencyPolicy"] == "Forbid"
+    pod = cron_job["jobTemplate"]["spec"]["template"] | {"apiVersion": "v1", "kind": "Pod"}
+    assert "app.kubernetes.io/instance" not in pod["metadata"].get("labels", {}), "Clients would reach the job's pod"
+    pod["metadata"]["name"] = f"{release}-backup"
+    run("kubectl", "create", "--dry-run=server", "-f-", stdin=json.dumps(pod))
+    spec = pod["spec"]
+    user = "{runAsUser}:{runAsGroup}".format(**spec["securityContext"])
+    directories = {
+        source["name"]: store if "persistentVolumeClaim" in source else directory_of(pod, source)
+        for source in spec["volumes"]
+    }
+    [last] = spec["containers"]
+    succeeded: list[str] = []
+    for step in [*spec["initContainers"], last]:
+        mounts = {mount["mountPath"]: directories[mount["name"]] for mount in step["volumeMounts"]}
+        container = Container(step["name"], "", {}, mounts, [], step["args"], user)
+        container.localize_files()
+        result = attempt(*container.command())
+        if result.returncode != 0:
+            print(f"The container {container.name} has failed: {result.stderr}")
+            break
+        succeeded.append(container.name)
+    return succeeded
+
+
+def check_backup_job(release: str, store: Path) -> None:
+    """The release must keep only its latest backup."""
+
+    def backups() -> list[str]:
+        lines = run("tidelog", "backup", "list", f"--store={store}", "--json").splitlines()
+        return [json.loads(line)["backup"] for line in lines]
+
+    assert run_backup_job(release, store) == ["create", "verify", "prune"]
+    [first] = backups()
+    assert run_backup_job(release, store) == ["create", "verify", "prune"]
+    [second] = backups()
+    assert second != first
+
+
+def check_backup_of_tiered_topics() -> None:
+    store = "tieredStorage.provider=s3,tieredStorage.bucket=cold,tieredStorage.secretName=keys"
+    assert "CronJob" not in run("helm", "template", "tiered", *CHART, f"--set={store}")
+    run("helm", "install", "tiered", *chart_at(PREVIOUS_RELEASE), f"--set={store}")
+    run("helm", "upgrade", "tiered", *CHART, "--reuse-values", "--set=backup.schedule=@daily,backup.claimName=backups")
+    pod = get("cronjob", "tiered-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    create = pod["initContainers"][0]
+    assert "--remote-store=/etc/tidelog/job/remote.properties" in create["args"]
+    assert "/etc/tidelog/store" in [mount["mountPath"] for mount in create["volumeMounts"]]
+    assert get("configmap", "tiered-backup")["data"]["remote.properties"].split() == [
+        "rsm.config.storage.aws.credentials.file=/etc/tidelog/store/credentials",
+        "rsm.config.storage.s3.bucket.name=cold",
+    ]
+    assert "--keep=30d" in pod["containers"][0]["args"]
+
+
 def check_invalid_values() -> None:
     for value, message in [
         ("image.repository=", "Set image.repository"),
@@ -132,6 +191,12 @@ def check_invalid_values() -> None:
          "need a login"),
         ("tieredStorage.bucket=a", "needs both tieredStorage.provider"),
         ("tieredStorage.provider=azure,tieredStorage.bucket=a", "Set tieredStorage.account"),
+        ("backup.schedule=@daily", "needs one store"),
+        ("backup.schedule=@daily,backup.claimName=a,backup.storeSecretName=b", "needs one store"),
+        ("backup.claimName=a", "Set backup.schedule"),
+        ("backup.keep=month", "keep"),
+        ("backup.schedule=@daily,backup.claimName=a,tls.secretName=a,tls.clientAuth=required",
+         "Set backup.configSecretName"),
         ("config.listeners=SSL://:1", "manages the setting listeners"),
     ]:
         expect_failure(message, "helm", "template", "invalid", *CHART, f"--set={value}")
@@ -345,11 +410,13 @@ def check_sasl() -> None:
     own.append(f"bootstrap.servers=tidelog.{DOMAIN}:9092")
     run("kubectl", "create", "secret", "generic", "registry", "--from-literal=properties=" + "\n".join(own))
     services = REST_SERVICES | {"schemaRegistry": {"enabled": True, "configSecretName": "registry"}}
-    with started(install("tidelog", 3, **values, **services)):
+    backup = {"schedule": "0 3 * * *", "claimName": "backups", "keep": "0s"}
+    with started(install("tidelog", 3, **values, **services, backup=backup)):
         run("tidelog", "user", "create", "tenant", "--password-file=-", *admin, stdin="test-password")
         write_records(3, *admin)
         read_records(3, *admin)
         expect_failure("AUTHORIZATION_FAILED", "tidelog", "produce", "tides", *tenant, stdin="denied\n")
+        check_backup_job("tidelog", volume("backups", 1000))
         urls = rest_urls("tidelog", "https")
         use_rest_services(*urls, "--cacert", "certs/ca.crt", "--user", "admin:test-password")
         for url in (f"{urls[0]}/subjects", f"{urls[1]}/topics"):
@@ -368,9 +435,18 @@ def check_client_certificates() -> None:
         for name in ("operator", "tenant")
     )
     tls = {"secretName": "mutual", "principal": "User:CN=mutual", "clientAuth": "required"}
-    with started(install("mutual", 1, tls=tls, acls={"enabled": True, "superUsers": ["User:CN=operator"]})):
+    acls = {"enabled": True, "superUsers": ["User:CN=operator"]}
+    store = volume("bucket", 1000)
+    login = "security.protocol=SSL\nssl.ca.location=/etc/tidelog/tls/ca.crt\n"
+    login += "ssl.keystore.location=/etc/tidelog/client/key"
+    secret = ["kubectl", "create", "secret", "generic"]
+    run(*secret, "operator", f"--from-literal=properties={login}", "--from-file=key=certs/operator.pem")
+    run(*secret, "bucket", f"--from-literal=properties=rsm.config.storage.root={store}")
+    backup = {"schedule": "@daily", "storeSecretName": "bucket", "configSecretName": "operator", "keep": "0s"}
+    with started(install("mutual", 1, tls=tls, acls=acls, backup=backup)):
         write_records(1, *operator)
         read_records(1, *operator)
+        check_backup_job("mutual", store)
         expect_failure("AUTHORIZATION_FAILED", "tidelog", "produce", "tides", *tenant, stdin="denied\n")
 
 
@@ -383,6 +459,7 @@ if __name__ == "__main__":
         check_rest_services_skip_unready_pods()
         check_scaling(PREVIOUS_RELEASE)
         check_scaling(RELEASE_0_2)
+        check_backup_of_tiered_topics()
         check_external_listener()
         check_plaintext()
         check_sasl()

@@ -44,6 +44,17 @@ class Container:
         text = re.sub(r"0\.0\.0\.0:(\d+)", lambda bind: self.published.get(bind[1], f"{self.address}:{bind[1]}"), text)
         return re.sub("|".join(map(re.escape, self.mounts)), lambda path: str(self.mounts[path[0]]), text)
 
+    def localize_files(self) -> None:
+        """Does the same in the mounted settings files, which name other mounts."""
+        for directory in self.mounts.values():
+            for file in directory.glob("*properties"):
+                file.write_text(self.localize(file.read_text()))
+
+    def command(self) -> list[str]:
+        user, group = self.user.split(":")
+        as_user = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups"]
+        return [*as_user, *json.loads(instructions("ENTRYPOINT")[0]), *map(self.localize, self.arguments)]
+
 
 def volume(name: str, group: int, files: Mapping[str, bytes] | None = None, mode: int = 0o644) -> Path:
     """Creates a directory as Kubernetes does for a pod with an fsGroup: root owns it, and the group can write it."""
@@ -69,11 +80,8 @@ def started(containers: Sequence[Container]) -> Iterator[None]:
     """Enters the block once all probes pass."""
     with contextlib.ExitStack() as stack:
         for container in containers:
-            user, group = container.user.split(":")
-            command = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups"]
-            command += [*json.loads(instructions("ENTRYPOINT")[0]), *map(container.localize, container.arguments)]
             environment = dict(line.split("=", 1) for line in instructions("ENV")) | container.environment
-            program = Program(*command)
+            program = Program(*container.command())
             program.environment |= {name: container.localize(value) for name, value in environment.items()}
             stack.enter_context(program)
         for container in containers:

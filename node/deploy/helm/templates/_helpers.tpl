@@ -133,3 +133,8 @@ super.users: {{ join ";" . | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* A text as the value in a properties file. */}}
+{{- define "tidelog.property" -}}
+{{ . | replace "\\" "\\\\" | replace "\n" "\\n" }}
+{{- end }}

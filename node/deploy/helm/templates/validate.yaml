@@ -22,6 +22,20 @@
 {{- fail "Azure needs the name of the storage account. Set tieredStorage.account." }}
 {{- end }}
 
+{{- $backup := .Values.backup | default dict }}
+{{- $stores := len (compact (list $backup.claimName $backup.storeSecretName)) }}
+{{- if and $backup.schedule (ne $stores 1) }}
+{{- fail "backup.schedule needs one store. Set either backup.claimName or backup.storeSecretName." }}
+{{- end }}
+{{- if and $stores (not $backup.schedule) }}
+{{- fail "No backup would be taken. Set backup.schedule, or remove backup.claimName and backup.storeSecretName." }}
+{{- end }}
+{{- $hasPassword := and .Values.sasl.secretName (without .Values.sasl.mechanisms "OAUTHBEARER") }}
+{{- $needsOtherLogin := and (or .Values.sasl.secretName .Values.acls.enabled) (not $hasPassword) }}
+{{- if and $backup.schedule (or $needsOtherLogin (eq .Values.tls.clientAuth "required")) (not $backup.configSecretName) }}
+{{- fail "The backup job needs a Kafka login of its own. Set backup.configSecretName." }}
+{{- end }}
+
 {{- range $key, $_ := include "tidelog.settings" . | fromYaml }}
 {{- if hasKey ($.Values.config | default dict) $key }}
 {{- fail (printf "The chart manages the setting %s. Remove it from config." $key) }}
