@@ -69,7 +69,7 @@ impl RestoredCluster {
     pub fn skip(self, last: u64, max: u64) -> u64 {
         let unused = max.saturating_sub(last);
         let distance = u128::from(self.random()) / u128::from(DISTANCE_DIVISOR);
-        let margin = (1 << u64::BITS) / u128::from(MARGIN_DIVISOR);
+        let margin = (1_u128 << u64::BITS) / u128::from(MARGIN_DIVISOR);
         last + ((u128::from(unused) * (margin + distance)) >> u64::BITS) as u64
     }
 
