@@ -6,8 +6,15 @@ use bytes::Bytes;
 
 /// The most bytes that one request reads.
 pub(crate) const READ_BYTES_MAX: u32 = 1024 * 1024;
+/// The id of a run is its start in Unix seconds, followed by so many random bits.
+pub(crate) const RANDOM_BITS: u32 = 24;
 
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+/// Returns the id of a run as operators see it.
+pub(crate) fn run_name(run: u64) -> String {
+    format!("{}-{:06x}", run >> RANDOM_BITS, run & ((1 << RANDOM_BITS) - 1))
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Request {
     /// Identifies the command, and so its pins and its hold.
     #[prost(uint64, tag = "1")]
@@ -19,6 +26,8 @@ pub(crate) struct Request {
     pub(crate) step: i32,
     #[prost(message, optional, tag = "4")]
     pub(crate) range: Option<PinnedRange>,
+    #[prost(message, optional, tag = "10")]
+    pub(crate) stored: Option<Stored>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
@@ -35,12 +44,28 @@ pub(crate) enum Step {
     Confirm = 4,
     /// Returns the bytes of the range.
     Read = 5,
-    /// Renews the lease of the pins, as every request does.
+    /// Renews the lease of the pins, as every request does, and returns the running commands.
     Renew = 6,
     /// Makes the broker check the files of the range's partition.
     Scrub = 7,
     /// Ends the hold and the pins.
     Release = 8,
+    /// Has the controller record a stored backup. It needs no lease.
+    Record = 9,
+}
+
+/// A backup whose manifest is stored.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Stored {
+    /// The location of its store.
+    #[prost(string, tag = "1")]
+    pub(crate) store: String,
+    /// The time since its cut. The command's clock may differ from the cluster's.
+    #[prost(uint64, tag = "2")]
+    pub(crate) age_ms: u64,
+    /// Whether it misses no partition.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_complete: bool,
 }
 
 /// Consecutive bytes of a pinned file.
@@ -91,4 +116,13 @@ pub(crate) struct Response {
     pub(crate) pins: Vec<Pin>,
     #[prost(bytes = "bytes", tag = "7")]
     pub(crate) bytes: Bytes,
+    /// Whether the feature level allows [`Step::Record`].
+    #[prost(bool, tag = "10")]
+    pub(crate) records_backups: bool,
+    /// The locations that have received a backup of the cluster.
+    #[prost(string, repeated, tag = "11")]
+    pub(crate) stores: Vec<String>,
+    /// The runs that have a lease and have sent a request recently.
+    #[prost(uint64, repeated, tag = "12")]
+    pub(crate) running: Vec<u64>,
 }

@@ -125,6 +125,24 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} cannot use its object store. `tidelog cluster status` shows why.
 
+  - name: tidelog-backups
+    rules:
+      # The threshold suits a daily backup. A cluster that never had a backup has no series, and a broker that is cut
+      # off knows no recent one.
+      - alert: TidelogBackupOverdue
+        expr: min by (job) (tidelog_backup_age_seconds) > 36 * 3600
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The last complete backup of cluster {{ $labels.job }} is more than 36 hours old.
+
+      - alert: TidelogClusterPaused
+        expr: max by (job) (tidelog_cluster_paused) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The restored cluster {{ $labels.job }} deletes nothing until `tidelog backup resume`.
+
   - name: tidelog-clients
     rules:
       - alert: TidelogProduceErrors

@@ -384,6 +384,40 @@ tests:
           - exp_labels: { severity: warning, job: tidelog, instance: a }
             exp_annotations: { summary: "Broker a is behind with its uploads, so its disk keeps the old segments." }
 
+  - name: one cluster's backups stop, another's broker is cut off, and a third has never had a backup
+    interval: 1m
+    input_series:
+      - series: tidelog_backup_age_seconds{job="tidelog",instance="a"}
+        values: 129000+60x40
+      - series: tidelog_backup_age_seconds{job="other",instance="b"}
+        values: 200000+60x40
+      - series: tidelog_backup_age_seconds{job="other",instance="c"}
+        values: 0+60x40
+      - series: tidelog_cluster_paused{job="new",instance="d"}
+        values: 0x40
+    alert_rule_test:
+      - { alertname: TidelogBackupOverdue, eval_time: 20m }
+      - alertname: TidelogBackupOverdue
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: The last complete backup of cluster tidelog is more than 36 hours old. }
+
+  - name: one restored cluster stays paused, and another is resumed after half an hour
+    interval: 1m
+    input_series:
+      - series: tidelog_cluster_paused{job="tidelog",instance="a"}
+        values: 1x70
+      - series: tidelog_cluster_paused{job="other",instance="b"}
+        values: 1x30 0x40
+    alert_rule_test:
+      - { alertname: TidelogClusterPaused, eval_time: 50m }
+      - alertname: TidelogClusterPaused
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: The restored cluster tidelog deletes nothing until `tidelog backup resume`. }
+
   - name: one broker is scraped without a login, and another cannot check the login while it restarts
     interval: 1m
     input_series:

@@ -29,10 +29,11 @@ def has_data(query: str) -> bool:
 def check_metrics() -> None:
     wait_for_success("curl", "--fail", f"{PROMETHEUS}/-/ready")
     wait_while_running(lambda: has_data("tidelog_brokers"), "the first scrape")
-    # Some series appear only with the first record, committed offset or error.
+    # Some series appear only with the first record, committed offset, error or backup.
     run("tidelog", "produce", "tides", stdin="high\n")
     run("tidelog", "consume", "tides", '--group=a "quoted" name', "--from-beginning", "--max-messages=1")
     expect_failure("exists", "tidelog", "topic", "create", "tides")
+    run("tidelog", "backup", "create", "--store=backups")
 
     metrics = run("curl", "--fail", "--cacert", "certs/ca.crt", f"https://{ADMIN}/metrics")
     run("promtool", "check", "metrics", stdin=metrics)

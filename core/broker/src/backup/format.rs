@@ -22,7 +22,7 @@ use prost::Message;
 
 use super::Error;
 use super::host::Op;
-use crate::backup_protocol::Pin;
+use crate::backup_protocol::{Pin, RANDOM_BITS, run_name};
 use crate::id::{ClusterId, FileKind, Offset, RaftGroupId};
 use crate::kafka::batch::crc::combine;
 use crate::log::LocalFile;
@@ -42,7 +42,6 @@ const VERSION_WITH_OMISSIONS: u32 = 2;
 pub(super) const HEAD_BYTES: usize = 128;
 /// The stores read no larger objects.
 const OBJECT_BYTES_MAX: usize = 256 * 1024 * 1024;
-const RANDOM_BITS: u32 = 24;
 
 /// Identifies a run of `backup create`, and the backup that it completes: its start in seconds, and a random number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -73,7 +72,7 @@ impl BackupId {
 
 impl fmt::Display for BackupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{:06x}", self.0 >> RANDOM_BITS, self.0 & ((1 << RANDOM_BITS) - 1))
+        f.write_str(&run_name(self.0))
     }
 }
 

@@ -13,15 +13,15 @@ use crate::time::{Duration, Instant, Now};
 
 /// The most reads, and the most writes, that a command has in flight. Each is at most a chunk.
 const IN_FLIGHT_MAX: usize = 10;
-/// A broker responds to a read within ten seconds, so one that takes longer has stopped or cannot be reached.
-const BROKER_READ_MAX: Duration = Duration::from_secs(12);
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 
-/// An operation of the host. The host retries it as far as it sees fit.
+/// An operation of the host. The host retries it as far as it sees fit, and fails it if it stalls.
 #[derive(Clone, Debug)]
 pub enum Op {
     /// Sends a message to this broker or to any, and returns the response.
     Broker(Option<NodeId>, Bytes),
+    /// Like [`Self::Broker`], for the bytes of a file. It must not delay the other messages, which renew the pins.
+    BrokerRead(NodeId, Bytes),
     /// A request to the store of the backups.
     Store(StoreCommand),
     /// A request to the store of tiered storage.
@@ -76,6 +76,8 @@ pub enum Progress<'a> {
     Bytes(u64, u64),
     /// The command makes a new cut for this reason.
     Retrying(&'a str),
+    /// The backup is stored, but the cluster has not recorded it, for this reason.
+    Unrecorded(&'a str),
     /// The command is at a commit point.
     Committing(CommitPoint),
 }
@@ -231,8 +233,7 @@ pub(super) struct Listing {
 /// Runs reads ahead of their use, and returns their results in order.
 pub(super) struct Reads<'a> {
     ops: Box<dyn Iterator<Item = Op> + 'a>,
-    /// Each read, and whether it goes to a broker.
-    in_flight: VecDeque<(u64, bool)>,
+    in_flight: VecDeque<u64>,
 }
 
 impl<'a> Reads<'a> {
@@ -243,10 +244,9 @@ impl<'a> Reads<'a> {
     pub(super) async fn next(&mut self, io: &mut Io<'_>) -> Done {
         let wanted = IN_FLIGHT_MAX - self.in_flight.len();
         for op in self.ops.by_ref().take(wanted) {
-            let is_for_broker = matches!(op, Op::Broker(..));
-            self.in_flight.push_back((io.start(op), is_for_broker));
+            self.in_flight.push_back(io.start(op));
         }
-        let (ticket, is_for_broker) = self.in_flight.pop_front().expect("each result belongs to a read");
-        io.wait_until(ticket, is_for_broker.then(|| io.now() + BROKER_READ_MAX)).await
+        let ticket = self.in_flight.pop_front().expect("each result belongs to a read");
+        io.wait_until(ticket, None).await
     }
 }

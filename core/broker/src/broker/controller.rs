@@ -162,6 +162,7 @@ impl Broker {
                 | Applied::BrokerConfigsAltered { .. }
                 | Applied::GroupConfigsAltered { .. }
                 | Applied::Tiering
+                | Applied::Backup
                 | Applied::SecurityAltered(_)
                 | Applied::ListenersRegistered { .. }
                 | Applied::ProducerIds { .. },

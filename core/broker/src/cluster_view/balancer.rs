@@ -118,6 +118,7 @@ impl Balancer {
                 | Applied::TopicAltered { .. }
                 | Applied::TopicDeleted { .. }
                 | Applied::GroupConfigsAltered { .. }
+                | Applied::Backup
                 | Applied::SecurityAltered(_)
                 | Applied::ProducerIds { .. }
         );

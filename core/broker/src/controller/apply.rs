@@ -96,6 +96,10 @@ impl Image {
             Command::RegisterListeners(register) => self.register_listeners(register),
             Command::FenceBroker(fence) => self.fence_broker(&fence),
             Command::Tiering(command) => self.apply_tiering(command),
+            Command::RecordBackup(backup) => self
+                .admit(backup.origin)
+                .and_then(|()| self.backups.record(self.level, backup))
+                .map(|()| Applied::Backup),
             Command::Members(command) => {
                 self.admit_scaling(command.origin()).and_then(|()| self.apply_members(command)).map(Applied::Members)
             }
@@ -179,6 +183,7 @@ impl Image {
                 let digest = self.tiering.counter.digest(digest);
                 digest.u64(18).u64(self.tiering.marker().unwrap_or(0)).u64(self.tiering.purges().len() as u64)
             }
+            Ok(Applied::Backup) => digest.u64(19).u64(self.backups.stores.len() as u64),
             Ok(Applied::BrokerFenced { node, fenced, repeated }) => {
                 digest.u64(11).u64(u64::from(node.0)).u64(u64::from(*fenced)).u64(u64::from(*repeated))
             }

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
+use super::backups;
+pub use super::backups::RecordBackup;
 use super::members::{self, MembersCommand};
 use super::moves::{self, MovesCommand};
 pub use super::origin::Origin;
@@ -65,6 +67,8 @@ pub enum Command {
     AlterGroupConfigs(AlterGroupConfigs),
     /// Record the marker of the object store, or the end of a purge.
     Tiering(TieringCommand),
+    /// Record that a backup was stored.
+    RecordBackup(RecordBackup),
 }
 
 /// Registers a broker's id, address and data directory.
@@ -390,6 +394,7 @@ impl Command {
             Self::AlterBrokerConfigs(alter) => Some(alter.origin),
             Self::AlterGroupConfigs(alter) => Some(alter.origin),
             Self::CreatePartitions(create) => Some(create.origin),
+            Self::RecordBackup(backup) => Some(backup.origin),
         }
     }
 
@@ -398,7 +403,8 @@ impl Command {
         match self {
             Self::RegisterBroker(RegisterBroker { retention: Some(_), .. })
             | Self::CreateTopic(CreateTopic { partitions_max: Some(_), .. })
-            | Self::CreatePartitions(CreatePartitions { partitions_max: Some(_), .. }) => 13,
+            | Self::CreatePartitions(CreatePartitions { partitions_max: Some(_), .. })
+            | Self::RecordBackup(_) => 13,
             Self::Tiering(TieringCommand::Counter(_)) => 12,
             Self::Members(MembersCommand(members::MembersRequest::SetBrokenLinks(_))) => 11,
             Self::Tiering(_) => 10,
@@ -496,6 +502,7 @@ impl Command {
             Self::Members(command) => wire::Kind::Members(members::wire::CommandRecord::new(command)),
             Self::Moves(command) => wire::Kind::Moves(moves::wire::CommandRecord::new(command)),
             Self::Tiering(command) => wire::Kind::Tiering(tiering::wire::CommandRecord::new(*command)),
+            Self::RecordBackup(backup) => wire::Kind::RecordBackup(backups::CommandRecord::new(backup)),
             Self::FenceBroker(fence) => {
                 wire::Kind::FenceBroker(wire::Fence { node: fence.node.0, fenced: fence.fenced })
             }
@@ -599,6 +606,9 @@ impl Command {
             wire::Kind::Members(record) => Self::Members(record.parse().ok_or(CommandError::Field("member change"))?),
             wire::Kind::Moves(record) => Self::Moves(record.parse().ok_or(CommandError::Field("move"))?),
             wire::Kind::Tiering(record) => Self::Tiering(record.parse().ok_or(CommandError::Field("tiering change"))?),
+            wire::Kind::RecordBackup(record) => {
+                Self::RecordBackup(record.parse().ok_or(CommandError::Field("backup"))?)
+            }
             wire::Kind::FenceBroker(fence) => Self::FenceBroker(FenceBroker::new(node_id(fence.node)?, fence.fenced)),
         })
     }

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use super::backups::BackupsState;
 use super::command::{Origin, TopicKind, TopicRef};
 use super::configs::{Overrides, TopicConfig, validate_all};
 use super::delete_delays::DeleteDelays;
@@ -326,6 +327,8 @@ pub enum Applied {
     },
     /// The marker of the object store is recorded, or a purge has ended.
     Tiering,
+    /// A backup is recorded.
+    Backup,
 }
 
 impl Applied {
@@ -349,6 +352,7 @@ impl Applied {
             | Self::ProducerIds { .. }
             | Self::GroupConfigsAltered { .. }
             | Self::Tiering
+            | Self::Backup
             | Self::SecurityAltered(_)
             | Self::ListenersRegistered { .. } => false,
         }
@@ -389,6 +393,7 @@ pub struct Image {
     pub(super) moves: MovesState,
     pub(super) tiering: TieringState,
     pub(crate) retention: RetentionState,
+    pub(crate) backups: BackupsState,
     // The remaining fields are derived from those above.
     pub(crate) delete_delays: DeleteDelays,
     names: BTreeMap<String, TopicId>,
@@ -434,6 +439,7 @@ impl Image {
             moves: MovesState::default(),
             tiering: TieringState::default(),
             retention: RetentionState::default(),
+            backups: BackupsState::default(),
             delete_delays: DeleteDelays::default(),
             names: BTreeMap::new(),
             unified: BTreeMap::new(),

@@ -27,6 +27,7 @@ mod apply_members;
 mod apply_moves;
 mod apply_recovery;
 mod apply_tiering;
+pub(crate) mod backups;
 pub(crate) mod balance;
 mod broker_configs;
 pub mod command;

@@ -12,13 +12,18 @@ use super::members::MembersState;
 use super::moves::MovesState;
 use super::{growth, placement};
 use crate::formation::{BootstrapRecord, InitialVoter};
-use crate::id::{DirectoryId, Index, NodeId, ReplicaId};
+use crate::id::{ClusterId, DirectoryId, Index, NodeId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::membership::Profile;
 use crate::security::state::BrokerListeners;
 
 /// The highest log index to which a restore skips. Producer ids then stay exact as the numbers of JSON.
 const SKIPPED_INDEX_MAX: u64 = 1 << 43;
+
+/// Returns whether two clusters are the same, or stem from the same one by restores.
+pub(crate) fn are_related(one: ClusterId, other: ClusterId) -> bool {
+    one.0[..8] == other.0[..8]
+}
 
 /// Returns whether the cluster was restored, and has not been resumed.
 pub(crate) fn is_paused(image: &Image) -> bool {

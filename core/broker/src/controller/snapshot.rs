@@ -17,7 +17,7 @@ use super::command::{self, CommandError, TopicKind, wire::Origin};
 use super::image::{
     BrokerInfo, Controller, GROUP_PARTITION_BITS, Image, OriginWindow, PartitionInfo, Tombstone, TopicInfo,
 };
-use super::{ORIGIN_WINDOW, configs, members, moves, names, retention_state, tiering};
+use super::{ORIGIN_WINDOW, backups, configs, members, moves, names, retention_state, tiering};
 use crate::collections::CollectTree;
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
@@ -112,6 +112,7 @@ impl Image {
             moves: moves::wire::StateRecord::new(&self.moves),
             tiering: tiering::wire::StateRecord::new(&self.tiering),
             retention: retention_state::StateRecord::new(&self.retention),
+            backups: backups::StateRecord::new(&self.backups),
             group_configs: self
                 .group_configs
                 .iter()
@@ -190,6 +191,9 @@ impl Image {
             image.add_tombstone(index, tombstone);
         }
         image.retention = decode_retention(snapshot.retention, image.level)?;
+        if let Some(record) = snapshot.backups {
+            image.backups = record.parse(image.level).ok_or(SnapshotError::Field("record of backups"))?;
+        }
         let image = image.with_tiering(snapshot.tiering)?;
         image.with_scaling_state(snapshot.members, snapshot.moves)?.with_group_configs(snapshot.group_configs)
     }
@@ -510,6 +514,9 @@ struct Snapshot {
     /// Since version 12.
     #[prost(message, optional, tag = "40")]
     retention: Option<retention_state::StateRecord>,
+    /// Since version 12.
+    #[prost(message, optional, tag = "41")]
+    backups: Option<backups::StateRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]

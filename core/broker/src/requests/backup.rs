@@ -1,24 +1,26 @@
 //! The broker's part of a backup's cut: it pins partitions, holds proposals, and reads the pinned files.
 //!
-//! [`crate::backup`] explains the cut. The command decides whether a cut is consistent, so nothing here is replicated.
-//! A command that dies or repeats itself cannot stop the cluster: holds take at most a tenth of the time, and pins have
-//! a lease.
+//! [`crate::backup`] explains the cut. The command decides whether a cut is consistent, so only its result is
+//! replicated. A command that dies or repeats itself cannot stop the cluster: holds take at most a tenth of the
+//! time, and pins have a lease.
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidelog_protocol::security::AclOperation;
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
-use crate::backup_protocol::{Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter, audit};
+use crate::backup_protocol::{Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step, Stored, run_name};
 use crate::collections::VecMap;
-use crate::controller::command::{AllocateProducerIds, Command};
+use crate::controller::command::{AllocateProducerIds, Command, RecordBackup};
 use crate::event::Event;
 use crate::id::RaftGroupId;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::DescribeClusterResponse;
+use crate::level::FeatureLevel;
 use crate::slices::SLICE_INTERVAL;
-use crate::time::{Duration, Instant};
+use crate::time::{Duration, Instant, Timestamp};
 
 const HOLD_MAX: Duration = Duration::from_secs(2);
 /// A hold is followed by this many times its length without one.
@@ -28,6 +30,7 @@ const STEP_MAX: Duration = Duration::from_millis(900);
 /// The interval at which a hold pins the partitions that have settled.
 const HOLD_POLL: Duration = Duration::from_millis(1);
 const READ_MAX: Duration = Duration::from_secs(10);
+const RECORD_MAX: Duration = Duration::from_secs(3);
 const LEASE: Duration = Duration::from_secs(20);
 /// A command that has been silent for this long gives way to another one.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -67,6 +70,8 @@ enum Stage {
     Confirming { positions: Vec<Pin>, left: usize },
     /// Waits for the end of the range, and then for its start.
     Reading { len: usize, end: Option<Bytes> },
+    /// Waits for the controller to record a backup.
+    Recording,
 }
 
 #[derive(Debug)]
@@ -81,6 +86,8 @@ struct Pending {
 struct Run {
     attempt: u32,
     last_request: Instant,
+    /// Whether this broker's audit log has the run.
+    is_audited: bool,
 }
 
 /// The handler for the requests of backups.
@@ -115,13 +122,34 @@ fn describe(cx: &Cx<'_>) -> Response {
         let partition = topic.partitions.iter().position(|it| cx.view.leader(it.group).is_none())?;
         Some(format!("{}-{partition}", topic.name))
     });
-    Response { brokers: brokers.map(|node| node.0).collect(), leaderless, ..Response::default() }
+    Response {
+        brokers: brokers.map(|node| node.0).collect(),
+        leaderless,
+        records_backups: image.level() >= FeatureLevel::BACKUP_RECORDS,
+        stores: image.backups.stores.clone(),
+        ..Response::default()
+    }
+}
+
+/// Submits the record of a stored backup to the controller.
+fn record(cx: &mut Cx<'_>, key: Key, stored: Option<Stored>) -> Result<(Stage, Duration), Box<Response>> {
+    let stored = stored.ok_or_else(|| refusal("the request names no store"))?;
+    // Brokers of a lower level could not decode the command.
+    if cx.view.image().is_none_or(|image| image.level() < FeatureLevel::BACKUP_RECORDS) {
+        return Err(refusal("the broker is starting, or its feature level is too low").into());
+    }
+    let complete_at = stored.is_complete.then_some(Timestamp(cx.time.stamp.0.saturating_sub_unsigned(stored.age_ms)));
+    let command =
+        Command::RecordBackup(RecordBackup { origin: cx.ids.next_origin(), store: stored.store, complete_at });
+    let waiter = Waiter::new(Kind::Backup, key, 0);
+    cx.actions.push(Action::Command { waiter, command, deadline: cx.now.mono + RECORD_MAX });
+    Ok((Stage::Recording, RECORD_MAX))
 }
 
 impl Backups {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, bytes: Bytes) {
         let request = Request::decode(bytes).ok();
-        let Some((request, step)) = request.and_then(|it| Some((it, Step::try_from(it.step).ok()?))) else {
+        let Some((step, request)) = request.and_then(|it| Some((Step::try_from(it.step).ok()?, it))) else {
             let response = DescribeClusterResponse {
                 error_code: ErrorCode::InvalidRequest.code(),
                 error_message: Some("This broker does not support the request of this backup.".to_owned()),
@@ -129,12 +157,26 @@ impl Backups {
             };
             return cx.respond(&caller, response);
         };
-        match self.begin(cx, key, request, step) {
+        match self.begin(cx, key, &request, step) {
             Ok((stage, timeout)) => {
+                if step == Step::PinImage {
+                    self.audit(cx, &caller, request.run);
+                }
                 let pending = Pending { caller, run: request.run, stage, pins: Vec::new() };
                 self.requests.insert(key, pending, cx.now.mono + timeout);
             }
             Err(response) => respond(cx, &caller, &response),
+        }
+    }
+
+    /// Adds a run to the audit log when it pins the image. One broker does that, before the run can copy any record.
+    fn audit(&mut self, cx: &mut Cx<'_>, caller: &Caller, run: u64) {
+        if let Some(lease) = self.runs.get_mut(&run)
+            && !lease.is_audited
+        {
+            lease.is_audited = true;
+            let detail = format!("backup {}", run_name(run));
+            audit::changed(cx, caller, AclOperation::Read, audit::CLUSTER, &detail, ErrorCode::None.code());
         }
     }
 
@@ -143,12 +185,12 @@ impl Backups {
         &mut self,
         cx: &mut Cx<'_>,
         key: Key,
-        request: Request,
+        request: &Request,
         step: Step,
     ) -> Result<(Stage, Duration), Box<Response>> {
         let run = request.run;
         let now = cx.now.mono;
-        if step != Step::Describe {
+        if !matches!(step, Step::Describe | Step::Record) {
             self.renew(cx, request, step).map_err(refusal)?;
         }
         if step == Step::Prepare && request.attempt == 1 {
@@ -184,7 +226,14 @@ impl Backups {
                 act(cx, key, PinAction::Read { run, range });
                 return Ok((Stage::Reading { len: range.len as usize, end: None }, READ_MAX));
             }
-            Step::Renew => {}
+            Step::Renew => {
+                let running = self.runs.iter().filter(|(_, run)| now.since(run.last_request) < SILENCE_MAX);
+                return Err(Box::new(Response {
+                    running: running.map(|(run, _)| *run).collect(),
+                    ..Response::default()
+                }));
+            }
+            Step::Record => return record(cx, key, request.stored.clone()),
             Step::Scrub => act(cx, key, PinAction::Scrub(RaftGroupId(range.group))),
             Step::Release => self.release(cx, run),
         }
@@ -192,7 +241,7 @@ impl Backups {
     }
 
     /// Starts or extends the lease of a run.
-    fn renew(&mut self, cx: &mut Cx<'_>, request: Request, step: Step) -> Result<(), &'static str> {
+    fn renew(&mut self, cx: &mut Cx<'_>, request: &Request, step: Step) -> Result<(), &'static str> {
         match self.runs.get(&request.run) {
             Some(run) if request.attempt < run.attempt => return Err("the request belongs to an earlier cut"),
             Some(_) => {}
@@ -206,7 +255,8 @@ impl Backups {
                 }
             }
         }
-        self.runs.insert(request.run, Run { attempt: request.attempt, last_request: cx.now.mono });
+        let is_audited = self.runs.get(&request.run).is_some_and(|run| run.is_audited);
+        self.runs.insert(request.run, Run { attempt: request.attempt, last_request: cx.now.mono, is_audited });
         Ok(())
     }
 
@@ -291,7 +341,8 @@ impl Handler for Backups {
                 pending.pins = pins;
                 Response::default()
             }
-            (Stage::Committing, _) => refusal("the controller has no leader, or is slow"),
+            (Stage::Recording, Outcome::CommandApplied(Ok(_))) => Response::default(),
+            (Stage::Committing | Stage::Recording, _) => refusal("the controller has no leader, or is slow"),
             (Stage::Confirming { positions, left }, Outcome::Pinned { pins, .. }) if !pins.is_empty() => {
                 for (slot, pin) in pins.iter().enumerate() {
                     let waiter = Waiter::new(Kind::Backup, key, slot);
@@ -339,7 +390,7 @@ impl Handler for Backups {
             }
             // The command names the partitions that are missing.
             Stage::Pinning { .. } | Stage::Confirming { .. } => Response::default(),
-            Stage::Committing => refusal("the controller has no leader, or is slow"),
+            Stage::Committing | Stage::Recording => refusal("the controller has no leader, or is slow"),
             Stage::Reading { .. } => refusal("the read has timed out"),
         };
         self.finish(cx, key, response);
@@ -358,7 +409,7 @@ impl Handler for Backups {
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         let wait = |pending: &Pending, key| match pending.stage {
             Stage::Pinning { .. } => vec![Wait::Slice],
-            Stage::Committing => vec![Wait::Command(Waiter::new(Kind::Backup, key, 0))],
+            Stage::Committing | Stage::Recording => vec![Wait::Command(Waiter::new(Kind::Backup, key, 0))],
             Stage::Confirming { .. } | Stage::Reading { .. } => vec![Wait::Replicas],
         };
         self.requests.check(now, wait, all);

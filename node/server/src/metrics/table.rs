@@ -81,6 +81,7 @@ pub const METRICS: &[(&str, &[Metric<Source>])] = &[
     ("Replication", REPLICATION),
     ("Storage", STORAGE),
     ("Tiered storage", TIERED_STORAGE),
+    ("Backups", BACKUPS),
     ("Fetch sessions", FETCH_SESSIONS),
     ("Consumer groups", GROUPS),
     ("Share groups", SHARE_GROUPS),
@@ -549,6 +550,22 @@ const GROUPS: &[Metric<Source>] = &[
         Counter,
         "Committed offsets that were removed because they expired or their topic was deleted.",
         Source::Broker(|it| it.consumer_groups.expired),
+    ),
+];
+
+const BACKUPS: &[Metric<Source>] = &[
+    metric(
+        "tidelog_backup_age_seconds",
+        Gauge,
+        "Time since the instant of the cluster's last backup that misses no partition, apart from excluded topics. It \
+         has no series before the first such backup at feature level 17.",
+        Source::BrokerSeries(|it| it.backup_age.iter().map(|age| number([], age.as_millis() / 1_000)).collect()),
+    ),
+    metric(
+        "tidelog_cluster_paused",
+        Gauge,
+        "1 while the cluster is paused after a restore, and so deletes nothing.",
+        Source::Broker(|it| it.is_paused.into()),
     ),
 ];
 

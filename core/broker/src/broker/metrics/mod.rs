@@ -12,6 +12,7 @@ use super::Broker;
 use crate::controller::command::TopicKind;
 use crate::controller::configs::tiered::TierConfig;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
+use crate::controller::restore;
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::{self, ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;
@@ -23,7 +24,7 @@ use crate::requests::share_partitions::SharePartitionMetrics;
 use crate::requests::traffic::Traffic;
 use crate::requests::view::View;
 use crate::tiering::StoreTraffic;
-use crate::time::Duration;
+use crate::time::{Duration, Timestamp};
 use largest::Largest;
 
 /// A call of [`Broker::scan_metrics`] returns once it has read this many partitions, groups and offsets. It always
@@ -97,6 +98,10 @@ pub struct Metrics {
     pub store: StoreMetrics,
     /// The fetch sessions that this broker caches.
     pub fetch_sessions: FetchSessionMetrics,
+    /// The time since the cut of the last backup that misses no partition, if the cluster has recorded one.
+    pub backup_age: Option<Duration>,
+    /// Whether the cluster was restored from a backup, and has not been resumed.
+    pub is_paused: bool,
     /// The memory of responses, caches and Raft entries.
     pub memory: MemoryUse,
 }
@@ -214,6 +219,10 @@ impl Broker {
         if let Some(image) = self.replicas.image() {
             metrics.brokers = image.broker_count() as u64;
             metrics.fenced_brokers = image.brokers().keys().filter(|node| image.is_fenced(**node)).count() as u64;
+            let age =
+                |cut: Timestamp| Duration::from_millis(self.stamp().0.saturating_sub(cut.0).max(0).cast_unsigned());
+            metrics.backup_age = image.backups.last_complete.map(age);
+            metrics.is_paused = restore::is_paused(image);
         }
         metrics.is_controller_leader = self.view().controller().is_some_and(|controller| controller.serving);
         let controller = self.route(RaftGroupId::CONTROLLER).and_then(|it| self.cluster.moves.reports.of(it.node));

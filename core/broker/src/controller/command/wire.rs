@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 pub(in crate::controller) use crate::controller::origin::OriginRecord as Origin;
-use crate::controller::{members, moves, tiering};
+use crate::controller::{backups, members, moves, tiering};
 use crate::security::wire::{ChangeRecord, ListenersRecord};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::controller) struct Command {
     #[prost(uint32, tag = "1")]
     pub(in crate::controller) version: u32,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20")]
     pub(in crate::controller) kind: Option<Kind>,
 }
 
@@ -54,6 +54,8 @@ pub(in crate::controller) enum Kind {
     AlterGroupConfigs(AlterGroupConfigs),
     #[prost(message, tag = "19")]
     Tiering(tiering::wire::CommandRecord),
+    #[prost(message, tag = "20")]
+    RecordBackup(backups::CommandRecord),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -1,0 +1,124 @@
+//! Checks that a backup goes to the intended store, and records it in the cluster.
+//!
+//! A node that has restarted empty is a new cluster, and an unmounted folder is an empty store. In both cases a backup
+//! would succeed and be worthless, so it needs the operator's consent.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+
+use super::Error;
+use super::catalog::Catalog;
+use super::cut::{self, Attempt};
+use super::format::{BackupId, Summary};
+use super::host::{Io, Op, Progress};
+use crate::backup_protocol::{Request, Step, Stored};
+use crate::controller::backups::LOCATION_BYTES_MAX;
+use crate::controller::restore;
+use crate::id::ClusterId;
+use crate::time::Duration;
+
+/// How long the command waits for each broker here. That exceeds the broker's wait for the controller.
+const RESPONSE_MAX: Duration = Duration::from_secs(4);
+
+/// The store to which a backup is written.
+#[derive(Clone, Default, Debug)]
+pub struct Destination {
+    /// Its address, by which the cluster remembers it. Must hold no secret.
+    pub location: String,
+    /// Whether the operator consents to a store that has lost the cluster's backups, or has only another cluster's.
+    pub is_adopted: bool,
+}
+
+/// A store that a run may write to.
+pub(super) struct Admission {
+    /// The cluster that was checked.
+    pub(super) cluster: ClusterId,
+    /// The location to record, unless the cluster's feature level is too low for that.
+    location: Option<String>,
+    /// The other runs that had a marker when this one began.
+    marked: BTreeSet<BackupId>,
+}
+
+/// Refuses a store that has lost the cluster's backups or belongs to another cluster, unless it is adopted.
+pub(super) async fn admit(io: &mut Io<'_>, attempt: &Attempt, destination: &Destination) -> Result<Admission, Error> {
+    let described = cut::response(None, io.run(attempt.request(None, Step::Describe, None)).await)?;
+    let cluster = ClusterId(described.cluster[..].try_into().unwrap_or_default());
+    let location = &destination.location[..destination.location.floor_char_boundary(LOCATION_BYTES_MAX)];
+    let catalog = Catalog::read(io).await?;
+    if !destination.is_adopted {
+        let is_remembered = described.stores.iter().any(|store| store == location);
+        check(&catalog, cluster, location, is_remembered)?;
+    }
+    let marked = catalog.markers.iter().map(|marker| marker.0).collect();
+    Ok(Admission { cluster, location: described.records_backups.then(|| location.to_owned()), marked })
+}
+
+fn check(catalog: &Catalog, cluster: ClusterId, location: &str, is_remembered: bool) -> Result<(), Error> {
+    let owners: Vec<ClusterId> = catalog.backups.iter().map(|(_, summary)| summary.cluster()).collect();
+    if is_remembered {
+        // An unreadable manifest may be this cluster's, and a new backup is then urgent.
+        if owners.contains(&cluster) || !catalog.unreadable.is_empty() {
+            return Ok(());
+        }
+        return Err(Error::Refused(format!(
+            "this cluster has stored backups in {location}, but none is there now: check its mount, or pass \
+             --adopt-store to start anew in it"
+        )));
+    }
+    match owners.last() {
+        Some(owner) if !owners.iter().any(|owner| restore::are_related(*owner, cluster)) => {
+            Err(Error::Refused(format!(
+                "{location} has backups of cluster {owner}, but this is cluster {cluster}, which may have restarted \
+                 without its data: restore it, choose another --store, or pass --adopt-store to share the store"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Admission {
+    /// Returns the value for [`Summary::ended_run`]: the last marked run before all those that the brokers still serve.
+    ///
+    /// Those runs had begun before this one, which has made its cut and its copy since. If they were alive, they would
+    /// have a lease by now.
+    pub(super) async fn find_ended_run(&self, io: &mut Io<'_>, attempt: &Attempt) -> u64 {
+        if self.marked.is_empty() {
+            return 0;
+        }
+        let deadline = io.now() + RESPONSE_MAX;
+        let mut tickets = Vec::new();
+        for &node in &attempt.brokers {
+            tickets.push(io.start(attempt.request(Some(node), Step::Renew, None)));
+        }
+        let mut running = Vec::new();
+        for ticket in tickets {
+            if let Ok(response) = cut::response(None, io.wait_until(ticket, Some(deadline)).await) {
+                running.extend(response.running);
+            }
+        }
+        // Each response lists at least this run, unless the broker is too old to list any.
+        let Some(&oldest) = running.iter().min() else { return 0 };
+        self.marked.range(..BackupId(oldest)).next_back().map_or(0, |run| run.0)
+    }
+
+    /// Has the cluster record a stored backup. A failure is only reported, because the backup can be restored anyway.
+    pub(super) async fn record(&self, io: &mut Io<'_>, attempt: &Attempt, summary: &Summary) {
+        let Some(location) = &self.location else { return };
+        let mut reason = String::new();
+        for node in attempt.brokers.iter().copied().map(Some).chain([None]) {
+            let stored = Stored {
+                store: location.clone(),
+                age_ms: io.host.now().wall.0.saturating_sub(summary.time_ms).max(0).cast_unsigned(),
+                is_complete: summary.missing_partitions == 0,
+            };
+            let request = Request { step: Step::Record.into(), stored: Some(stored), ..Request::default() };
+            let ticket = io.start(Op::Broker(node, request.encode_to_vec().into()));
+            match cut::response(node, io.wait_until(ticket, Some(io.now() + RESPONSE_MAX)).await) {
+                Ok(_) => return,
+                Err(error) => reason = error.to_string(),
+            }
+        }
+        io.host.report(Progress::Unrecorded(&reason));
+    }
+}
