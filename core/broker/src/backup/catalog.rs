@@ -12,7 +12,7 @@ use crate::object_store::StoreCommand;
 pub struct Catalog {
     /// The complete backups, oldest first.
     pub backups: Vec<(BackupId, Summary)>,
-    /// The backups whose manifest is damaged or of a newer format.
+    /// The backups whose manifest is damaged ([`Error::Damaged`]), cannot be read, or is of a newer format.
     pub unreadable: Vec<(BackupId, Error)>,
     /// The runs that are running or were interrupted.
     pub unfinished: BTreeSet<BackupId>,
@@ -43,6 +43,7 @@ impl Catalog {
                 Ok(Ok(summary)) => catalog.backups.push((id, summary)),
                 Ok(Err(error)) => catalog.unreadable.push((id, error)),
                 Err(Failure::Missing) => {}
+                Err(Failure::Unreadable(reason)) => catalog.unreadable.push((id, unreadable(&id.manifest(), &reason))),
                 Err(failure) => return Err(failure.into()),
             }
         }
@@ -50,15 +51,59 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Returns the backup that a command uses by default.
-    pub(super) fn latest(&self) -> Result<BackupId, Error> {
-        let latest = self.backups.last().map(|(id, _)| *id);
-        // An older backup must not silently take the place of the latest.
-        if let Some((_, error)) = self.unreadable.iter().rfind(|(id, _)| Some(*id) > latest) {
-            return Err(Error::Refused(format!("{error}; name another backup to use that")));
-        }
-        latest.ok_or_else(|| Error::Refused("the store has no complete backup: check --store".to_owned()))
+    /// Returns the ids of all manifests, whether or not they can be read.
+    pub(super) fn complete(&self) -> impl Iterator<Item = BackupId> {
+        self.backups.iter().map(|(id, _)| *id).chain(self.unreadable.iter().map(|(id, _)| *id))
     }
+
+    /// Returns the latest backup of each cluster, oldest first. An error follows for each unreadable manifest that may
+    /// be a later one, and for a store without a backup.
+    pub fn latest_of_each(&self) -> Vec<Result<BackupId, Error>> {
+        let latest = self.last_readable();
+        let mut all: Vec<Result<BackupId, Error>> = latest.iter().map(|(id, _)| Ok(*id)).collect();
+        // An older backup must not silently take the place of the latest. Ids of the same second have no order.
+        let earliest = latest.iter().map(|(id, _)| id.started()).min();
+        for (_, error) in self.unreadable.iter().filter(|(id, _)| Some(id.started()) >= earliest) {
+            all.push(Err(Error::Refused(format!("{error}; name another backup to use that"))));
+        }
+        if all.is_empty() {
+            all.push(Err(Error::Refused("the store has no complete backup: check --store".to_owned())));
+        }
+        all
+    }
+
+    /// Returns the backup that a restore uses by default. There is none if the store has those of several clusters.
+    pub(super) fn latest(&self) -> Result<BackupId, Error> {
+        let latest = self.last_readable();
+        if latest.len() > 1 {
+            let describe = |(id, summary): &&(BackupId, Summary)| {
+                format!("{id} (cluster {}, {} topics, {} bytes)", summary.cluster(), summary.topics, summary.bytes)
+            };
+            let choices = latest.iter().map(describe).collect::<Vec<_>>().join(", ");
+            return Err(Error::Refused(format!(
+                "the store has backups of {} clusters, so name one by its id; the latest of each, oldest first: {choices}",
+                latest.len()
+            )));
+        }
+        self.latest_of_each().pop().expect("an empty store has an error")
+    }
+
+    /// Returns the last readable backup of each cluster, oldest first.
+    fn last_readable(&self) -> Vec<&(BackupId, Summary)> {
+        let mut clusters = BTreeSet::new();
+        let mut latest = Vec::new();
+        for backup in self.backups.iter().rev() {
+            if clusters.insert(backup.1.cluster()) {
+                latest.insert(0, backup);
+            }
+        }
+        latest
+    }
+}
+
+/// A repetition would fail too, so this is no [`Error::Io`]. The object may be intact, so it is not damaged either.
+fn unreadable(name: &str, reason: &str) -> Error {
+    Error::Refused(format!("the object {name} cannot be read: {reason}"))
 }
 
 /// Returns the size of each manifest.
@@ -75,6 +120,7 @@ pub(super) async fn markers(io: &mut Io<'_>) -> Result<Vec<Numbered>, Error> {
 pub(super) async fn load(io: &mut Io<'_>, name: &str) -> Result<Option<(Summary, Manifest)>, Error> {
     match io.run(Op::Store(StoreCommand::Get { name: name.to_owned(), range: None })).await {
         Err(Failure::Missing) => Ok(None),
+        Err(Failure::Unreadable(reason)) => Err(unreadable(name, &reason)),
         done => Manifest::decode_object(name, done?.bytes).map(Some),
     }
 }

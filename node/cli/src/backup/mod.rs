@@ -53,7 +53,9 @@ enum BackupCommand {
     Restore(restore::RestoreArgs),
     /// Let retention, compaction, offset expiry, connectors and queries continue in a restored cluster
     Resume(ClientArgs),
-    /// Delete old backups, and the data that only they need
+    /// Delete old and failed backups, and the data that only they need
+    ///
+    /// Objects that the store protects from deletion stay. So does the data that an unreadable backup may use.
     Prune(PruneArgs),
 }
 
@@ -71,7 +73,7 @@ struct StoreArgs {
 struct PruneArgs {
     #[command(flatten)]
     store: StoreArgs,
-    /// Delete the backups that are older than this, as in 30d, except for the latest of each cluster
+    /// Delete the backups that are older than this, as in 30d, except for the latest intact one of each cluster
     #[arg(long, value_name = "DURATION", required_unless_present = "delete", value_parser = values::duration)]
     keep: Option<u64>,
     /// Delete this backup, or this unfinished one if it is no longer running; can be repeated
@@ -109,13 +111,15 @@ fn time_text(ms: i64) -> String {
 fn describe(id: BackupId, summary: &Summary, now: Timestamp) -> Value {
     json!({
         "backup": id.to_string(),
-        "state": "complete",
+        "state": if summary.missing_partitions == 0 { "complete" } else { "partial" },
         "cluster": summary.cluster().to_string(),
         "time": time_text(summary.time_ms),
         "timestamp": summary.time_ms,
         "age_seconds": now.0.saturating_sub(summary.time_ms) / 1_000,
         "topics": summary.topics,
         "partitions": summary.partitions,
+        "missing_partitions": summary.missing_partitions,
+        "excluded_partitions": summary.excluded_partitions,
         "bytes": summary.bytes,
         "new_bytes": summary.new_bytes,
     })
@@ -125,7 +129,7 @@ fn list(args: &StoreArgs) -> Result<(), CommandError> {
     let host = &mut CommandHost::new(Stores::open(&args.store, false)?);
     let catalog = block_on(backup::list(host))?;
     let mut out = output::stdout();
-    let mut rows = Rows::new(["BACKUP", "TIME", "CLUSTER", "TOPICS", "BYTES", "NEW-BYTES"]);
+    let mut rows = Rows::new(["BACKUP", "TIME", "CLUSTER", "TOPICS", "BYTES", "NEW-BYTES", "MISSING", "EXCLUDED"]);
     for (id, summary) in &catalog.backups {
         if args.json {
             print_json(&mut out, &describe(*id, summary, host.now().wall))?;
@@ -133,9 +137,17 @@ fn list(args: &StoreArgs) -> Result<(), CommandError> {
         }
         let time = time_text(summary.time_ms);
         let cluster = summary.cluster();
-        let Summary { topics, bytes, new_bytes, .. } = summary;
-        let line = format!("{id}  {time}  cluster {cluster}  topics {topics}  bytes {bytes}  new bytes {new_bytes}");
-        rows.push(line, [id, &time, &cluster, topics, bytes, new_bytes]);
+        let Summary { topics, bytes, new_bytes, missing_partitions: missing, excluded_partitions: excluded, .. } =
+            summary;
+        let mut line =
+            format!("{id}  {time}  cluster {cluster}  topics {topics}  bytes {bytes}  new bytes {new_bytes}");
+        if *missing > 0 {
+            line += &format!("  missing partitions {missing}");
+        }
+        if *excluded > 0 {
+            line += &format!("  excluded partitions {excluded}");
+        }
+        rows.push(line, [id, &time, &cluster, topics, bytes, new_bytes, missing, excluded]);
     }
     rows.print(&mut out)?;
     out.flush()?;
@@ -151,8 +163,8 @@ fn list(args: &StoreArgs) -> Result<(), CommandError> {
 
 fn warn_of_unfinished(id: BackupId) {
     warn!(
-        "backup {id} began at {} and has not finished: unless it is running, `tidelog backup prune --delete {id}` \
-         frees its data",
+        "backup {id} began at {} and has not finished: unless it is running, the prune after the next backup frees its \
+         data, and so does `tidelog backup prune --delete {id}`",
         time_text(id.started().0)
     );
 }
@@ -199,11 +211,24 @@ fn prune(args: &PruneArgs) -> Result<(), CommandError> {
     let keep = args.keep.map(Duration::from_millis);
     let pruned = block_on(backup::prune(host, keep, &args.delete))?;
     pruned.unfinished.iter().for_each(|id| warn_of_unfinished(*id));
+    if let Some(first) = pruned.protected.first() {
+        let count = pruned.protected.len();
+        warn!("{count} object(s), such as {first}, stay until the store's retention or hold ends: prune again then");
+    }
     let names = |ids: &[BackupId]| ids.iter().map(BackupId::to_string).collect::<Vec<_>>();
     let kept = pruned.kept;
     let freed = pruned.freed_bytes;
     let value = json!({"deleted": names(&pruned.deleted), "kept": kept, "unfinished": names(&pruned.unfinished),
-        "freed_bytes": freed});
-    let text = format!("deleted {} backup(s), kept {kept}, and freed {freed} bytes", pruned.deleted.len());
-    print_result(args.store.json, &value, &text)
+        "freed_bytes": freed, "failed": names(&pruned.failed), "protected": pruned.protected,
+        "problems": pruned.problems.iter().map(Error::to_string).collect::<Vec<_>>()});
+    let mut text = format!("deleted {} backup(s), kept {kept}, and freed {freed} bytes", pruned.deleted.len());
+    if !pruned.failed.is_empty() {
+        text += &format!(", with the leftovers of {} failed backup(s)", pruned.failed.len());
+    }
+    let mut failures = Failures::default();
+    for problem in pruned.problems {
+        failures.report(Err(problem.into()))?;
+    }
+    print_result(args.store.json, &value, &text)?;
+    failures.finish()
 }

@@ -1,0 +1,147 @@
+//! Decides which backups expire.
+//!
+//! Whatever their age, each cluster keeps its backups down to the newest intact one. For each partition that this one
+//! misses, it also keeps the newest backup that has it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Problems;
+use crate::backup::catalog::{self, Catalog, Chunks};
+use crate::backup::contents::Backup;
+use crate::backup::format::{BackupId, CHUNKS, File, Manifest, Numbered};
+use crate::backup::host::Io;
+use crate::backup::{Error, damage};
+use crate::id::{ClusterId, RaftGroupId};
+use crate::time::Timestamp;
+
+/// The backups of one cluster, without those that are deleted by name.
+#[derive(Default)]
+struct History {
+    /// The newest comes first.
+    backups: Vec<BackupId>,
+    /// How many of them are not older than the cutoff.
+    recent: usize,
+}
+
+/// Returns the backups from before `cutoff` that no cluster needs.
+pub(super) async fn expired_backups(
+    io: &mut Io<'_>,
+    catalog: &Catalog,
+    named: &[BackupId],
+    cutoff: Timestamp,
+    problems: &mut Problems,
+) -> Result<Vec<BackupId>, Error> {
+    let mut clusters: BTreeMap<ClusterId, History> = BTreeMap::new();
+    let mut last_start = None;
+    // A named backup is deleted anyway, so it must not count as the latest.
+    for (id, summary) in catalog.backups.iter().rev().filter(|(id, _)| !named.contains(id)) {
+        let history = clusters.entry(summary.cluster()).or_default();
+        history.backups.push(*id);
+        history.recent += usize::from(summary.time_ms >= cutoff.0);
+        last_start = last_start.max(Some(id.started()));
+    }
+    let mut expired = Vec::new();
+    for history in clusters.values().filter(|history| history.backups.len() > history.recent.max(1)) {
+        expired.extend(history.expired(io, problems).await?);
+    }
+    for (id, error) in &catalog.unreadable {
+        // A manifest that is archived or of a newer format may be the only backup of a cluster. A damaged one is none.
+        if matches!(error, Error::Damaged(_)) && id.started() < cutoff && Some(id.started()) <= last_start {
+            expired.push(*id);
+        }
+    }
+    Ok(expired)
+}
+
+impl History {
+    async fn expired(&self, io: &mut Io<'_>, problems: &mut Problems) -> Result<Vec<BackupId>, Error> {
+        let mut faults = Faults { chunks: Chunks::list(io).await?, noted: damage::list(io).await? };
+        let mut backups = self.backups.iter().copied().enumerate();
+        let mut missing = loop {
+            let Some((nth, id)) = backups.next() else { return Ok(Vec::new()) };
+            let is_last_to_remain = nth + 1 >= self.recent;
+            match check(io, &mut faults, id, is_last_to_remain).await {
+                Ok(Some(missing)) => break missing,
+                // Another prune has deleted it.
+                Ok(None) => {}
+                Err(error @ Error::Io(_)) => return Err(error),
+                Err(error) => {
+                    let advice = format!("take a new backup, or add --delete {id}");
+                    problems.insert(
+                        id,
+                        Error::Damaged(format!("{error}; earlier backups are kept in its place: {advice}")),
+                    );
+                }
+            }
+        };
+        let mut expired = Vec::new();
+        for (nth, id) in backups {
+            let is_needed = !missing.is_empty() && has_missing_partition(io, &faults, id, &mut missing).await?;
+            if nth >= self.recent && !is_needed {
+                expired.push(id);
+            }
+        }
+        Ok(expired)
+    }
+}
+
+/// The damage that is known without reading any chunk.
+struct Faults {
+    chunks: Chunks,
+    noted: BTreeSet<Numbered>,
+}
+
+impl Faults {
+    /// Returns a chunk of the file that is missing, cut or noted as damaged.
+    fn of(&self, file: &File) -> Option<Numbered> {
+        let mut chunks = file.extents.iter().map(|extent| extent.chunk());
+        chunks.find(|chunk| self.noted.contains(chunk)).or(self.chunks.lacking(file))
+    }
+}
+
+/// Fails unless a backup is intact, and returns the Raft groups that it misses. With `reads_data`, it reads all chunks.
+async fn check(
+    io: &mut Io<'_>,
+    faults: &mut Faults,
+    id: BackupId,
+    reads_data: bool,
+) -> Result<Option<BTreeSet<u64>>, Error> {
+    let Some((_, Manifest { files, omitted, .. })) = catalog::load(io, &id.manifest()).await? else { return Ok(None) };
+    if let Some(chunk) = files.iter().find_map(|file| faults.of(file)) {
+        return Err(Error::Damaged(format!("backup {id} needs {}, which is missing or damaged", chunk.under(CHUNKS))));
+    }
+    drop(files);
+    if reads_data && let Some(problem) = Backup::open(io.host, Some(id)).await?.verify(io.host).await?.pop() {
+        // Earlier backups that share the damage then need not be read.
+        faults.noted = damage::list(io).await?;
+        return Err(Error::Damaged(problem.to_string()));
+    }
+    // A topic that is excluded from every backup must not keep the last one with its records forever.
+    Ok(Some(omitted.iter().filter(|it| !it.is_excluded).map(|it| it.group).collect()))
+}
+
+/// Returns whether a backup may have one of the `missing` Raft groups, and removes those that it has without damage.
+async fn has_missing_partition(
+    io: &mut Io<'_>,
+    faults: &Faults,
+    id: BackupId,
+    missing: &mut BTreeSet<u64>,
+) -> Result<bool, Error> {
+    let manifest = match catalog::load(io, &id.manifest()).await {
+        Ok(Some((_, manifest))) => manifest,
+        Ok(None) | Err(Error::Damaged(_)) => return Ok(false),
+        Err(error @ Error::Io(_)) => return Err(error),
+        Err(_) => return Ok(true),
+    };
+    let damaged: BTreeSet<u64> =
+        manifest.files.iter().filter(|file| faults.of(file).is_some()).map(|file| file.group).collect();
+    let mut has_any = false;
+    for pin in &manifest.pins {
+        has_any |= missing.contains(&pin.group);
+        // No partition can be restored without the metadata.
+        if !damaged.contains(&pin.group) && !damaged.contains(&RaftGroupId::CONTROLLER.0) {
+            missing.remove(&pin.group);
+        }
+    }
+    Ok(has_any)
+}

@@ -1,0 +1,213 @@
+//! Prunes stores whose manifests and markers are written by hand. Each run has one chunk, and no test reads its data.
+
+use std::collections::VecDeque;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+
+use super::*;
+use crate::backup::format::{Extent, File, Manifest, Numbered, Omitted, Summary};
+use crate::backup::host::{Done, Next, Op, Output, Progress};
+use crate::backup_protocol::Pin;
+use crate::object_store::StoreCommand;
+use crate::time::{Instant, Now};
+
+const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
+const TODAY: i64 = 100;
+
+#[derive(Default)]
+struct Store {
+    objects: BTreeMap<String, Bytes>,
+    protected: BTreeSet<String>,
+    archived: BTreeSet<String>,
+    tickets: u64,
+    results: VecDeque<(u64, Done)>,
+}
+
+impl Host for Store {
+    fn now(&self) -> Now {
+        Now { mono: Instant::default(), wall: Timestamp(TODAY * DAY_MS) }
+    }
+
+    fn start(&mut self, op: Op) -> u64 {
+        let Op::Store(command) = op else { panic!("a prune needs only the store, but started {op:?}") };
+        let done = self.execute(command);
+        self.tickets += 1;
+        self.results.push_back((self.tickets, done));
+        self.tickets
+    }
+
+    fn next(&mut self, _: Option<Instant>) -> Next<'_> {
+        Box::pin(std::future::ready(self.results.pop_front()))
+    }
+
+    fn report(&mut self, _: Progress<'_>) {}
+}
+
+/// Returns the id of the run that began on this day.
+fn run(day: i64) -> BackupId {
+    BackupId::new(Timestamp(day * DAY_MS), 0)
+}
+
+fn runs(days: &[i64]) -> Vec<BackupId> {
+    days.iter().map(|day| run(*day)).collect()
+}
+
+fn chunk(day: i64) -> Numbered {
+    Numbered(run(day), 0)
+}
+
+fn marker(day: i64) -> String {
+    Numbered(run(day), 0).under(RUNS)
+}
+
+fn summary(day: i64) -> Summary {
+    Summary { cluster: vec![1; 16].into(), time_ms: day * DAY_MS, ..Summary::default() }
+}
+
+/// Returns a list with a file of Raft group 1 in the chunks of these days.
+fn using(days: &[i64]) -> Manifest {
+    let extent = |day: &i64| Extent { run: run(*day).0, len: 1, ..Extent::default() };
+    let file = File { group: 1, extents: days.iter().map(extent).collect(), ..File::default() };
+    Manifest { pins: vec![Pin { group: 1, ..Pin::default() }], files: vec![file], ..Manifest::default() }
+}
+
+impl Store {
+    fn execute(&mut self, command: StoreCommand) -> Done {
+        let mut output = Output::default();
+        match command {
+            StoreCommand::Put { name, bytes } => _ = self.objects.insert(name, bytes),
+            StoreCommand::Get { name, .. } if self.archived.contains(&name) => return Err(Failure::Unreadable(name)),
+            StoreCommand::Get { name, .. } => output.bytes = self.objects.get(&name).ok_or(Failure::Missing)?.clone(),
+            StoreCommand::List { prefix, .. } => {
+                let below = self.objects.iter().filter(|(name, _)| name.starts_with(&prefix));
+                output.objects = below.map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect();
+            }
+            StoreCommand::Delete { name } if self.protected.contains(&name) => return Err(Failure::Protected(name)),
+            StoreCommand::Delete { name } => _ = self.objects.remove(&name),
+        }
+        Ok(output)
+    }
+
+    fn write(&mut self, day: i64, name: String, summary: &Summary, list: &Manifest) {
+        self.objects.insert(chunk(day).under(CHUNKS), Bytes::from_static(b"x"));
+        let Ok(Op::Store(put)) = list.put(name, summary) else { panic!("the list is small") };
+        self.execute(put).unwrap();
+    }
+
+    /// Returns a store with a backup of each day, which uses only its own chunk.
+    fn with_backups(days: &[i64]) -> Self {
+        let mut store = Self::default();
+        for &day in days {
+            store.write(day, run(day).manifest(), &summary(day), &using(&[day]));
+        }
+        store
+    }
+
+    /// Keeps the backups from day 90 on.
+    fn prune(&mut self, named: &[i64]) -> Pruned {
+        let named = runs(named);
+        let command = prune(self, Some(Duration::from_millis(10 * DAY_MS as u64)), &named);
+        match std::pin::pin!(command).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(pruned) => pruned.unwrap(),
+            Poll::Pending => panic!("the store responds at once"),
+        }
+    }
+
+    fn days_with_chunks(&self) -> Vec<i64> {
+        (0..=TODAY).filter(|day| self.objects.contains_key(&chunk(*day).under(CHUNKS))).collect()
+    }
+}
+
+#[test]
+fn protected_manifest_keeps_its_chunks_and_the_rest_is_deleted() {
+    let mut store = Store::with_backups(&[1, 2, 3, 98, 99]);
+    store.protected = [run(2).manifest(), chunk(3).under(CHUNKS)].into();
+    let pruned = store.prune(&[]);
+    assert_eq!(pruned.deleted, runs(&[1, 3]));
+    assert_eq!(pruned.protected, [run(2).manifest(), chunk(3).under(CHUNKS)]);
+    assert_eq!((pruned.kept, pruned.freed_bytes, pruned.problems), (3, 1, vec![]));
+    assert_eq!(store.days_with_chunks(), [2, 3, 98, 99]);
+    assert_eq!(store.prune(&[2]).problems.len(), 1);
+
+    store.protected.clear();
+    assert_eq!(store.prune(&[]).deleted, runs(&[2]));
+    assert_eq!(store.days_with_chunks(), [98, 99]);
+}
+
+#[test]
+fn protected_marker_of_a_complete_backup_keeps_no_chunk() {
+    let mut store = Store::with_backups(&[1, 98, 99]);
+    store.write(98, marker(98), &summary(98), &using(&[1]));
+    store.protected.insert(marker(98));
+    store.prune(&[]);
+    assert_eq!(store.days_with_chunks(), [98, 99]);
+}
+
+#[test]
+fn retained_unreadable_backup_keeps_only_the_chunks_of_runs_up_to_its_own() {
+    for is_archived in [true, false] {
+        let mut store = Store::with_backups(&[1, 95, 96, 98, 99]);
+        if is_archived {
+            store.archived.insert(run(95).manifest());
+        } else {
+            store.objects.insert(run(95).manifest(), Bytes::new());
+        }
+        let pruned = store.prune(&[96]);
+        assert_eq!(pruned.deleted, runs(&[1, 96]));
+        assert!(matches!(&pruned.problems[..], [it] if it.to_string().contains(&format!("--delete {}", run(95)))));
+        assert_eq!(store.days_with_chunks(), [1, 95, 98, 99]);
+
+        assert_eq!(store.prune(&[95]).problems, []);
+        assert_eq!(store.days_with_chunks(), [98, 99]);
+    }
+}
+
+#[test]
+fn old_manifest_expires_if_it_is_damaged_but_not_if_it_is_archived() {
+    let mut store = Store::with_backups(&[1, 2, 98, 99]);
+    store.archived.insert(run(1).manifest());
+    store.objects.insert(run(2).manifest(), Bytes::new());
+    assert_eq!(store.prune(&[]).deleted, runs(&[2]));
+    assert_eq!(store.days_with_chunks(), [1, 98, 99]);
+}
+
+#[test]
+fn damaged_latest_backup_does_not_stop_the_expiry_behind_an_intact_one() {
+    let mut store = Store::with_backups(&[1, 97, 98, 99]);
+    for day in [1, 99] {
+        store.objects.insert(chunk(day).under(DAMAGED), Bytes::new());
+    }
+    let pruned = store.prune(&[]);
+    assert_eq!((pruned.deleted, pruned.problems.len()), (runs(&[1]), 1));
+    let notes: Vec<&String> = store.objects.keys().filter(|name| name.starts_with(DAMAGED)).collect();
+    assert_eq!(notes, [&chunk(99).under(DAMAGED)]);
+}
+
+#[test]
+fn last_backup_with_a_missing_partition_stays_unless_its_topic_is_excluded() {
+    for (is_excluded, deleted) in [(false, &[1, 3][..]), (true, &[1, 2, 3])] {
+        let mut store = Store::with_backups(&[1, 2]);
+        for day in [3, 98, 99] {
+            let list = Manifest { omitted: vec![Omitted { group: 1, is_excluded }], ..Manifest::default() };
+            store.write(day, run(day).manifest(), &summary(day), &list);
+        }
+        assert_eq!(store.prune(&[]).deleted, runs(deleted));
+    }
+}
+
+#[test]
+fn run_has_failed_once_a_backup_of_its_cluster_found_it_ended_or_after_long_silence() {
+    let mut store = Store::default();
+    let other_cluster = |day| Summary { cluster: vec![2; 16].into(), ..summary(day) };
+    store.write(1, marker(1), &other_cluster(1), &using(&[]));
+    // This one has worked for longer than it has been silent.
+    store.write(2, marker(2), &other_cluster(80), &using(&[]));
+    store.write(95, marker(95), &other_cluster(95), &using(&[]));
+    store.write(96, marker(96), &summary(96), &using(&[]));
+    store.write(97, marker(97), &summary(97), &using(&[]));
+    store.write(99, run(99).manifest(), &Summary { ended_run: run(96).0, ..summary(99) }, &using(&[99]));
+    let pruned = store.prune(&[]);
+    assert_eq!((pruned.failed, pruned.unfinished), (runs(&[1, 96]), runs(&[2, 95, 97])));
+    assert_eq!(store.days_with_chunks(), [2, 95, 97, 99]);
+}

@@ -1,0 +1,108 @@
+"""No command guesses between clusters or stores, failed backups leave the store, and monitoring sees the backups."""
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+from harness import TIDELOG, Broker, Program, http_request, wait_until
+
+from .test_backup import backup, create, fill, records, refusal, restore, target
+
+
+def metric(node: Broker, name: str) -> int | None:
+    lines = http_request("GET", f"http://{node.admin_address}/metrics")[1].splitlines()
+    return next((int(line.split()[1]) for line in lines if line.startswith((f"{name} ", f"{name}{{"))), None)
+
+
+def slow_create(store: Path, node: Broker) -> Program:
+    return Program(TIDELOG, "backup", "create", "--store", store, "-b", node.address, "--full", "--rate=100000")
+
+
+def test_store_of_another_cluster_needs_consent_and_then_a_choice(tmp_path: Path) -> None:
+    store = tmp_path / "store"
+    with Broker() as original:
+        first = create(store, original.address)
+    with Broker() as other:
+        message = refusal("backup", "create", "--store", store, "-b", other.address)
+        assert first["cluster"] in message and "--adopt-store" in message
+        create(store, other.address, "--adopt-store")
+        second = create(store, other.address)
+
+    for command in (["backup", "restore", *target(Broker())], ["topic", "restore", "--backup=latest"]):
+        message = refusal(*command, "--store", store)
+        assert first["backup"] in message and second["backup"] in message
+    assert [it["backup"] for it in backup("verify", store)] == [first["backup"], second["backup"]]
+
+
+def test_cluster_refuses_its_store_after_that_has_become_missing_or_empty(tmp_path: Path) -> None:
+    store = tmp_path / "store"
+    with Broker() as node:
+        create(store, node.address)
+        node.kill_and_restart()
+        shutil.rmtree(store)
+        assert "check its mount" in refusal("backup", "create", "--store", store, "-b", node.address)
+        assert not store.exists()
+        store.mkdir()
+        assert "--adopt-store" in refusal("backup", "create", "--store", f"{store}/", "-b", node.address)
+        assert not list(store.iterdir())
+        create(tmp_path / "second", node.address)
+        create(store, node.address, "--adopt-store")
+        node.assert_healthy()
+
+
+def test_restored_cluster_needs_no_consent_for_the_store_of_the_original_or_an_empty_one(tmp_path: Path) -> None:
+    store, lost = tmp_path / "store", tmp_path / "lost"
+    with Broker() as original:
+        create(lost, original.address)
+        create(store, original.address)
+    shutil.rmtree(lost)
+    with restore(store, Broker()) as node:
+        create(store, node.address)
+        create(lost, node.address)
+
+
+def test_prune_removes_a_killed_backup_and_spares_a_running_one(tmp_path: Path) -> None:
+    store = tmp_path / "store"
+
+    def prune_after_a_backup() -> Any:
+        create(store, node.address)
+        return backup("prune", store, "--keep=0s")[0]
+
+    with Broker() as node:
+        node.create_topic("events")
+        fill(node, 2000)
+        with slow_create(store, node):
+            wait_until(lambda: list(store.glob("backups/runs/*/1")), "the command to save its progress")
+        [killed] = store.glob("backups/runs/*")
+        with slow_create(store, node) as command:
+            wait_until(lambda: len(list(store.glob("backups/runs/*/1"))) == 2, "the second command to do so")
+            wait_until(lambda: prune_after_a_backup()["failed"] == [killed.name], "the removal of the killed backup")
+            assert not list(store.glob(f"backups/*/{killed.name}"))
+            assert command.wait() == 0
+        expected = records(node, "events", 2000)
+
+    running = min(it["backup"] for it in backup("list", store))
+    with restore(store, Broker(), running) as node:
+        assert records(node, "events", 2000) == expected
+
+
+def test_metrics_and_the_audit_log_show_backups_and_the_pause(tmp_path: Path) -> None:
+    store, audit = tmp_path / "store", tmp_path / "audit"
+    settings = {"tidelog.audit.file": audit}
+
+    def changes() -> list[str]:
+        return [it["detail"] for it in map(json.loads, audit.read_text().splitlines()) if it["event"] == "change"]
+
+    with Broker(settings=settings) as original:
+        assert (metric(original, "tidelog_backup_age_seconds"), metric(original, "tidelog_cluster_paused")) == (None, 0)
+        created = create(store, original.address)
+        assert metric(original, "tidelog_backup_age_seconds") is not None
+        original.stop()
+    with restore(store, Broker(settings=settings)) as node:
+        assert metric(node, "tidelog_backup_age_seconds") is not None
+        assert metric(node, "tidelog_cluster_paused") == 1
+        node.cli("backup", "resume")
+        assert metric(node, "tidelog_cluster_paused") == 0
+        node.stop()
+    assert changes() == [f"backup {created['backup']}", "tidelog.restore.paused"]
