@@ -1,8 +1,12 @@
 //! A blocking HTTP and HTTPS client, shared by tidelog's commands, its built-in connectors and its plugins.
 //!
-//! The client follows no redirects, and its errors omit the path and the query of a URL, which may hold a token.
+//! The client follows no redirects, and its errors omit the path and the query of a URL, which may hold a token. Its
+//! timeouts limit stalls: a body may take any time as long as it moves.
+
+pub mod progress;
 
 mod proxy;
+mod tcp;
 mod tls;
 
 use std::sync::Arc;
@@ -11,18 +15,21 @@ use std::time::{Duration, SystemTime};
 use ureq::http::{HeaderMap, Method, Request, Response};
 use ureq::tls::{TlsConfig, TlsProvider};
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, RustlsConnector, TcpConnector};
-use ureq::{Agent, Proxy};
+use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, RustlsConnector};
+use ureq::{Agent, Proxy, Timeout};
 pub use ureq::{Body, Error, http};
 
 use proxy::Forwarding;
 pub use proxy::Proxies;
+use tcp::TcpConnector;
+pub use tcp::limit_unsent_bytes;
 pub use tls::Tls;
 use tls::TlsConnector;
 
 /// A longer `Retry-After` is taken for a mistake.
 const RETRY_AFTER_SECONDS_MAX: u64 = 24 * 60 * 60;
-const SEND_BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a server may accept no byte of a request.
+const SEND_STALL_MAX: Duration = Duration::from_secs(60);
 
 /// An HTTP client that reuses connections.
 #[derive(Debug)]
@@ -36,7 +43,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client. The `response` timeout applies separately to the headers and to the body.
+    /// Creates a client. The `response` timeout limits the wait for the headers, and each pause in the body.
     pub fn new(proxies: Proxies, tls: &Tls, connect: Duration, response: Duration) -> Self {
         Self::for_threads(3, proxies, tls, connect, response)
     }
@@ -55,14 +62,14 @@ impl Client {
                 .max_idle_connections(threads.max(10))
                 .max_idle_connections_per_host(threads)
                 .timeout_connect(Some(connect))
-                .timeout_send_body(Some(SEND_BODY_TIMEOUT))
+                .timeout_per_write(Some(SEND_STALL_MAX))
                 .timeout_recv_response(Some(response))
-                .timeout_recv_body(Some(response))
+                .timeout_per_read(Some(response))
                 .user_agent(concat!("tidelog/", env!("CARGO_PKG_VERSION")))
                 .build()
         };
         let connector = || {
-            let tcp = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
+            let tcp = ().chain(ConnectProxyConnector::default()).chain(TcpConnector);
             tcp.chain(TlsConnector(tls.clone())).chain(RustlsConnector::default())
         };
         Self {
@@ -91,7 +98,7 @@ impl Client {
             let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
             let server = format!("{}://{}{port}", uri.scheme_str().unwrap_or_default(), uri.host().unwrap_or_default());
             let route = proxy.map(|proxy| format!(" through the proxy {}:{}", proxy.host(), proxy.port()));
-            let mut cause = error.to_string().replace(&uri.to_string(), &server);
+            let mut cause = describe(&error).replace(&uri.to_string(), &server);
             if cause.contains("UnknownIssuer") || cause.contains("CaUsedAsEndEntity") {
                 cause = format!("the certificate is not trusted ({cause}): add it or its issuer to SSL_CERT_FILE");
             }
@@ -117,6 +124,15 @@ impl Client {
         } else {
             agent.run(request)
         }
+    }
+}
+
+/// Returns the message for an error of the client.
+pub fn describe(error: &Error) -> String {
+    match error {
+        Error::Timeout(Timeout::PerRead) => "timeout: the server has stopped sending".to_owned(),
+        Error::Timeout(Timeout::PerWrite) => "timeout: the server has stopped receiving".to_owned(),
+        error => error.to_string(),
     }
 }
 
@@ -193,6 +209,39 @@ mod tests {
         let why = post(&client, "https://localhost:1/secret?secret").expect_err("the proxy refuses");
         assert!(why.starts_with("POST https://localhost:1 through the proxy") && !why.contains("secret"), "{why}");
         assert!(proxy.join().expect("the proxy ran")[0].starts_with("CONNECT localhost:1 "));
+    }
+
+    /// Downloads 100 bytes with a timeout of a second, from a server that sends `sent` of them 20 ms apart.
+    fn download_slowly(sent: usize) -> Result<usize, String> {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let url = format!("http://{}/", listener.local_addr().expect("an address"));
+        std::thread::spawn(move || -> std::io::Result<usize> {
+            let mut stream = listener.accept()?.0;
+            stream.peek(&mut [0])?;
+            stream.write_all(b"HTTP/1.1 200 \r\nContent-Length: 100\r\n\r\n")?;
+            for _ in 0..sent {
+                std::thread::sleep(Duration::from_millis(20));
+                stream.write_all(b"x")?;
+            }
+            stream.read_to_end(&mut Vec::new())
+        });
+        let client = Client::new(Proxies::default(), &Tls::default(), Duration::from_secs(60), Duration::from_secs(1));
+        let request = Request::get(url).body(&[][..]).expect("a request");
+        client.exchange(request, false, |mut response| Ok(response.body_mut().read_to_vec()?.len()))
+    }
+
+    #[test]
+    fn slow_body_outlasts_the_timeout_and_reports_its_progress() {
+        let (sender, notifications) = std::sync::mpsc::channel();
+        let _watch = progress::Watch::start(Box::new(move || sender.send(()).expect("the test runs")));
+        assert_eq!(download_slowly(100), Ok(100));
+        assert!(notifications.try_recv().is_ok());
+    }
+
+    #[test]
+    fn stalled_body_times_out() {
+        let why = download_slowly(3).expect_err("the body never ends");
+        assert!(why.ends_with("the server has stopped sending"), "{why}");
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub struct Download {
 }
 
 impl UreqClient {
-    /// Creates a client. The `response` timeout applies separately to the headers and to the body.
+    /// Creates a client. The `response` timeout limits the wait for the headers, and each pause in the body.
     pub fn new(connect: Duration, response: Duration) -> Self {
         let file = std::env::var_os(CERT_FILE_VAR).filter(|file| !file.is_empty());
         let tls = file.map(|file| {

@@ -13,7 +13,6 @@ use super::pack;
 use crate::client::{print_json, print_result};
 use crate::error::CommandError;
 use crate::output;
-use tidelog_worker::plugins::archive::BYTES_MAX;
 use tidelog_worker::plugins::checksum::parse_sha256;
 use tidelog_worker::plugins::index::{Entry, Index};
 use tidelog_worker::plugins::location::Location;
@@ -141,7 +140,7 @@ impl InstallArgs {
             }
             Source::Archive { location, size, sha256 } => {
                 let store = open_store()?;
-                let opened = location.open(size.unwrap_or(BYTES_MAX), self.index.allow_http);
+                let opened = location.open(self.index.allow_http);
                 let (archive, _) = opened.map_err(|error| error.to_string())?;
                 let staged = store.stage(archive, Expected { size: *size, sha256: sha256.as_deref() });
                 Ok((store, staged.map_err(|error| format!("cannot install {location}: {error}"))?))

@@ -156,7 +156,7 @@ impl Index {
 }
 
 fn read_document(location: &Location, allow_http: bool) -> Result<(Json, Location), IndexError> {
-    let (reader, location) = location.open(0, allow_http)?;
+    let (reader, location) = location.open(allow_http)?;
     let mut bytes = Vec::new();
     let read = reader.take(INDEX_BYTES_MAX + 1).read_to_end(&mut bytes);
     let invalid = |why: String| IndexError::Format(location.to_string(), why);

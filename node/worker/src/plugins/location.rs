@@ -15,9 +15,7 @@ use crate::web::UreqClient;
 
 const REDIRECTS_MAX: usize = 5;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-const RESPONSE_SECONDS: u64 = 60;
-/// A download that is slower than this times out.
-const BYTES_PER_SECOND_MIN: u64 = 50_000;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The reason that a location cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -65,8 +63,8 @@ impl Location {
         }
     }
 
-    /// Starts to read about `size` bytes. Returns the location after any redirects too.
-    pub fn open(&self, size: u64, allow_http: bool) -> Result<(Box<dyn Read>, Self), LocationError> {
+    /// Starts to read. Returns the location after any redirects too.
+    pub fn open(&self, allow_http: bool) -> Result<(Box<dyn Read>, Self), LocationError> {
         let mut url = match self {
             Self::Url(url) if url.scheme() == "https" || is_loopback(url) || allow_http => url.clone(),
             Self::Url(url) => return Err(LocationError::Insecure(shown(url))),
@@ -75,8 +73,7 @@ impl Location {
                 return Ok((Box::new(file), self.clone()));
             }
         };
-        let seconds = RESPONSE_SECONDS + size.min(super::archive::BYTES_MAX) / BYTES_PER_SECOND_MIN;
-        let client = UreqClient::new(CONNECT_TIMEOUT, Duration::from_secs(seconds));
+        let client = UreqClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
         for _ in 0..=REDIRECTS_MAX {
             url.set_fragment(None);
             // A proxy would carry the plain request over the network.
