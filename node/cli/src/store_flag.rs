@@ -9,7 +9,7 @@ use tidelog_store::{Error, StoreConfig};
 
 use crate::error::CommandError;
 
-/// The pauses before the retries of a failed request. The store itself retries for longer if it is only busy.
+/// The pauses before the retries of a request that may yet succeed. The store itself retries for longer if it is only busy.
 const RETRY_PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500), Duration::from_secs(2)];
 
 /// `path` is a file with a broker's settings, or a folder of objects.

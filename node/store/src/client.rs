@@ -15,19 +15,21 @@ use object_store::client::HttpClient;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
 use object_store::path::Path as ObjectPath;
-use object_store::{GetOptions, GetResultPayload, ObjectStore, PutOptions, RetryConfig, UpdateVersion};
+use object_store::{ObjectStore, PutOptions, RetryConfig, UpdateVersion};
 use tidelog_http::{Proxies, Tls};
 use url::Url;
 
 use crate::azure_delete::AzureDelete;
 use crate::checksum::Signer;
 use crate::config::{self, AwsLogin, Bucket, GcsLogin, Service};
+use crate::download::download;
 use crate::failure::{Guard, METADATA_VARIABLES, is_in_cloud};
 use crate::refusal::{AZURE_PERMISSIONS, GCS_PERMISSIONS, Hints, S3_PERMISSIONS};
 use crate::transport::Transport;
 use crate::{BoxError, CALLS_MAX, Error, OBJECT_BYTES_MAX, aws, library_variables, variable};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest wait for a response, and the longest pause in its body.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) trait Objects: ObjectStore + PaginatedListStore {}
@@ -53,15 +55,8 @@ impl Client {
 
     /// Returns the content of an object, or a range of it, and its version.
     pub(crate) fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<(Bytes, UpdateVersion), BoxError> {
-        let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
-        let result = block_on(self.objects.get_opts(&ObjectPath::parse(name)?, options))?;
-        // The transport yields the whole body as one piece. `GetResult::bytes` would allocate the size that the
-        // response claims.
-        #[allow(irrefutable_let_patterns, reason = "the library's feature `fs` adds a variant")]
-        let GetResultPayload::Stream(mut body) = result.payload else { return Err("not a stream".into()) };
-        let piece = block_on(std::future::poll_fn(|cx| body.as_mut().poll_next(cx)));
-        let version = UpdateVersion { e_tag: result.meta.e_tag, version: result.meta.version };
-        Ok((piece.transpose()?.unwrap_or_default(), version))
+        let (bytes, meta) = block_on(download(&*self.objects, &ObjectPath::parse(name)?, range))?;
+        Ok((bytes, UpdateVersion { e_tag: meta.e_tag, version: meta.version }))
     }
 
     /// Sends one PUT, and returns the ETag of the response.

@@ -74,16 +74,22 @@ impl Cloud {
         self.run(|client| {
             let PaginatedListResult { result, page_token, .. } = list(client, stored_prefix, token, is_shallow)?;
             let mut objects = Vec::new();
+            let mut archived = Vec::new();
             if is_shallow {
                 for folder in &result.common_prefixes {
                     objects.extend(self.relative(folder, stored_prefix)?.map(|name| (name, 0)));
                 }
             } else {
+                let in_archive = result.extensions.get::<listing::Archived>();
                 for object in &result.objects {
-                    objects.extend(self.relative(&object.location, stored_prefix)?.map(|name| (name, object.size)));
+                    let Some(name) = self.relative(&object.location, stored_prefix)? else { continue };
+                    if in_archive.is_some_and(|names| names.0.contains(object.location.as_ref())) {
+                        archived.push(name.clone());
+                    }
+                    objects.push((name, object.size));
                 }
             }
-            Ok(Page { objects, next: page_token })
+            Ok(Page { objects, archived, next: page_token })
         })
     }
 
@@ -178,9 +184,9 @@ impl Backend for Cloud {
         } else {
             // No token could continue several listings in the order of their names, so they become one page.
             self.add_all_pages(&stored, false, &mut old)?;
-            Page { objects: old.into_iter().collect(), next: None }
+            Page { objects: old.into_iter().collect(), ..Page::default() }
         };
-        page.objects.iter_mut().for_each(|(name, _)| name.insert_str(0, prefix));
+        page.names_mut().for_each(|name| name.insert_str(0, prefix));
         Ok(page)
     }
 

@@ -12,7 +12,7 @@ use object_store::client::{
 use tidelog_http::http::{HeaderValue, header};
 
 use crate::refusal::{FailureKind, Hints, Operation, Refusal};
-use crate::transport::Transport;
+use crate::transport::{Interrupted, Transport};
 use crate::{BoxError, Error, checksum, variable};
 
 /// The domains of the clouds' own endpoints.
@@ -51,20 +51,34 @@ pub(crate) struct Failure {
 
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
-        Self::Failed(failure.message)
+        match failure.kind {
+            FailureKind::Archived => Self::Archived(failure.message),
+            FailureKind::Denied => Self::Denied(failure.message),
+            FailureKind::Protected => Self::Protected(failure.message),
+            _ => Self::Failed(failure.message),
+        }
     }
 }
 
 impl Failure {
+    /// Finds a failure of this crate among the causes of an error.
+    pub(crate) fn within(error: &(dyn std::error::Error + 'static)) -> Option<Self> {
+        for cause in std::iter::successors(Some(error), |&error| error.source()) {
+            if let Some(failure) = cause.downcast_ref::<Self>() {
+                return Some(failure.clone());
+            } else if let Some(error) = cause.downcast_ref::<Error>() {
+                return Some(Self { message: error.to_string(), kind: FailureKind::Login });
+            } else if cause.is::<Interrupted>() {
+                return Some(Self { message: cause.to_string(), kind: FailureKind::Other });
+            }
+        }
+        None
+    }
+
     /// Finds the cause of one of the library's errors.
     pub(crate) fn of(error: &BoxError) -> Self {
-        let outermost: &(dyn std::error::Error + 'static) = &**error;
-        for cause in std::iter::successors(Some(outermost), |&error| error.source()) {
-            if let Some(failure) = cause.downcast_ref::<Self>() {
-                return failure.clone();
-            } else if let Some(error) = cause.downcast_ref::<Error>() {
-                return Self { message: error.to_string(), kind: FailureKind::Login };
-            }
+        if let Some(failure) = Self::within(&**error) {
+            return failure;
         }
         // A parser quotes the text that it does not expect.
         let text = error.to_string();

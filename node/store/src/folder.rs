@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use rustix::io::Errno;
+use tidelog_http::progress;
 use tidelog_tls::private::Audience;
 
 use crate::{Backend, Error, OBJECT_BYTES_MAX, Page};
@@ -26,6 +28,41 @@ const PAGE_OBJECTS_MIN: usize = 1000;
 const PAGES_PER_DIRECTORY: usize = 8;
 /// How often a put creates its directories again, after a deletion has removed them for being empty.
 const RENAME_ATTEMPTS: usize = 100;
+/// Reads and writes report their progress after so many bytes.
+const PIECE_BYTES: usize = 1024 * 1024;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Write,
+    Read,
+    List,
+    Delete,
+}
+
+impl Action {
+    fn verb(self) -> &'static str {
+        match self {
+            Self::Write => "write to",
+            Self::Read => "read from",
+            Self::List => "list",
+            Self::Delete => "delete from",
+        }
+    }
+
+    /// Returns the kind of error for a failure of this action.
+    fn classify(self, error: &io::Error) -> fn(String) -> Error {
+        match (self, Errno::from_io_error(error)) {
+            // The file or its directory is immutable.
+            (Self::Delete, Some(Errno::PERM)) => Error::Protected,
+            (_, Some(Errno::PERM | Errno::ACCESS | Errno::ROFS)) => Error::Denied,
+            (Self::Read, Some(Errno::IO | Errno::BADMSG)) => Error::Unreadable,
+            // ext4 and XFS report a damaged inode with this.
+            #[cfg(target_os = "linux")]
+            (Self::Read, Some(Errno::UCLEAN)) => Error::Unreadable,
+            _ => Error::Failed,
+        }
+    }
+}
 
 pub(crate) struct Folder {
     root: PathBuf,
@@ -51,15 +88,14 @@ impl Folder {
     }
 
     /// Runs an operation. Its result counts only if the root still exists, since a missing mount is not an empty store.
-    fn run<T>(&self, action: &str, operation: impl FnOnce() -> io::Result<T>) -> Result<T, Error> {
-        let failed = |action: &str, error: io::Error| {
-            let root = self.root.display();
-            Error::Failed(format!("cannot {action} the folder {root}: {error}; check the folder and its mount"))
+    fn run<T>(&self, action: Action, operation: impl FnOnce() -> io::Result<T>) -> Result<T, Error> {
+        let message = |verb: &str, error: &io::Error| {
+            format!("cannot {verb} the folder {}: {error}; check the folder and its mount", self.root.display())
         };
-        self.create_root().map_err(|error| failed("create", error))?;
+        self.create_root().map_err(|error| Error::Failed(message("create", &error)))?;
         let result = operation();
-        fs::metadata(&self.root).map_err(|error| failed("find", error))?;
-        result.map_err(|error| failed(action, error))
+        fs::metadata(&self.root).map_err(|error| Error::Failed(message("find", &error)))?;
+        result.map_err(|error| action.classify(&error)(message(action.verb(), &error)))
     }
 
     fn create_root(&self) -> io::Result<()> {
@@ -89,8 +125,12 @@ impl Folder {
         let temporary = self.root.join(temporary);
         let mut file = audience.open(File::options().write(true).create_new(true), &temporary)?;
         self.remove_abandoned_files(file.metadata()?.modified()?);
-        file.write_all(bytes)?;
+        for piece in bytes.chunks(PIECE_BYTES) {
+            file.write_all(piece)?;
+            progress::report();
+        }
         self.sync(&file)?;
+        progress::report();
         drop(file);
         if !self.holds(&temporary, bytes)? {
             return Err(io::Error::other("a file was read back with other bytes than were written"));
@@ -111,7 +151,7 @@ impl Folder {
 
     /// Whether a file durably has exactly these bytes. On Linux, they are read from the device and not from the cache.
     fn holds(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
-        let mut file = File::open(path)?;
+        let file = File::open(path)?;
         if file.metadata()?.len() != bytes.len() as u64 {
             return Ok(false);
         }
@@ -119,9 +159,7 @@ impl Folder {
         // A file system without a cache may refuse the advice.
         #[cfg(target_os = "linux")]
         let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
-        let mut content = Vec::with_capacity(bytes.len());
-        file.read_to_end(&mut content)?;
-        Ok(content == bytes)
+        Ok(read_up_to(&file, bytes.len())? == bytes)
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
@@ -191,7 +229,7 @@ impl Folder {
 impl Backend for Folder {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let temporary = format!("{INCOMPLETE}/{:016x}", RandomState::new().hash_one(name));
-        self.run("write to", || {
+        self.run(Action::Write, || {
             self.write(&temporary, name, &bytes).inspect_err(|_| drop(fs::remove_file(self.root.join(&temporary))))
         })
     }
@@ -209,34 +247,40 @@ impl Backend for Folder {
             if len > OBJECT_BYTES_MAX {
                 return Err(ErrorKind::FileTooLarge.into());
             }
-            let mut content = Vec::with_capacity(len as usize);
             file.seek(SeekFrom::Start(range.start))?;
-            file.take(len).read_to_end(&mut content)?;
-            Ok(content.into())
+            Ok(read_up_to(&file, len as usize)?.into())
         };
-        self.run("read from", || if_found(read()))?.ok_or(Error::Missing)
+        self.run(Action::Read, || if_found(read()))?.ok_or(Error::Missing)
     }
 
     fn list(&self, prefix: &str, page: Option<&str>) -> Result<Page, Error> {
         let mut walk = Walk { after: page.unwrap_or_default(), objects: Vec::new(), objects_max: PAGE_OBJECTS_MIN };
-        self.run("list", || self.walk(prefix, &mut walk))?;
+        self.run(Action::List, || self.walk(prefix, &mut walk))?;
         let next = walk.objects.get(walk.objects_max - 1).map(|(name, _)| name.clone());
-        Ok(Page { objects: walk.objects, next })
+        Ok(Page { objects: walk.objects, archived: Vec::new(), next })
     }
 
     fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
-        let entries = self.run("list", || self.entries(prefix))?;
+        let entries = self.run(Action::List, || self.entries(prefix))?;
         Ok(entries.iter().filter_map(|name| Some(name.strip_suffix('/')?.to_owned())).collect())
     }
 
     fn delete(&self, name: &str) -> Result<(), Error> {
-        self.run("delete from", || {
+        self.run(Action::Delete, || {
             if_found(fs::remove_file(self.root.join(name)))?;
             // Stops at the first directory that is not empty.
             let _ = directories(name).rev().try_for_each(|it| if_found(fs::remove_dir(self.root.join(it))).map(drop));
             Ok(())
         })
     }
+}
+
+fn read_up_to(file: &File, len: usize) -> io::Result<Vec<u8>> {
+    let mut content = Vec::with_capacity(len);
+    while file.take(PIECE_BYTES.min(len - content.len()) as u64).read_to_end(&mut content)? > 0 {
+        progress::report();
+    }
+    Ok(content)
 }
 
 /// Returns the directories of a name, the outermost first.

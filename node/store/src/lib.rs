@@ -1,10 +1,12 @@
 //! The object stores of tiered storage: S3, GCS, Azure and folders.
 //!
 //! Every call of a [`Store`] blocks, and leaves retries to the caller. A call that has failed may still take effect,
-//! and can be repeated safely. After a response with `Retry-After`, calls wait that long, up to a minute. The hidden
-//! modules are shared with tidelog's connectors, and are not stable.
+//! and can be repeated safely. After a response with `Retry-After`, calls wait that long, up to a minute. A call has no
+//! time limit while its bytes move, which a [`Watch`] shows, and an interrupted download continues where it stopped.
+//! The hidden modules are shared with tidelog's connectors, and are not stable.
 
 pub mod azure_delete;
+pub mod download;
 pub mod listing;
 pub mod transport;
 
@@ -22,6 +24,7 @@ mod throttle;
 mod upload;
 
 use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
@@ -30,21 +33,36 @@ use config::Location;
 pub use config::StoreConfig;
 use folder::Folder;
 use throttle::Throttle;
+pub use tidelog_http::progress::Watch;
 
 /// The most calls that should run at a time. Each needs one file descriptor.
 pub const CALLS_MAX: usize = 25;
 /// The largest object that is read.
 const OBJECT_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// The most listed objects that [`Store::can_read_others`] tries.
+const SAMPLES_MAX: usize = 8;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The reason why a call failed.
+/// The reason why a call failed, described for operators and without secrets.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     /// The store exists, and reports that the object does not.
     #[error("the object does not exist")]
     Missing,
-    /// Any other failure, described for operators and without secrets.
+    /// The object must be restored from an archive before it can be read.
+    #[error("{0}")]
+    Archived(String),
+    /// A permission is missing, for this object or for all.
+    #[error("{0}")]
+    Denied(String),
+    /// A folder's device cannot read the object.
+    #[error("{0}")]
+    Unreadable(String),
+    /// The object cannot be replaced or deleted until a retention period or a hold ends.
+    #[error("{0}")]
+    Protected(String),
+    /// Any other failure. Only such a call may succeed if it is repeated at once.
     #[error("{0}")]
     Failed(String),
 }
@@ -54,8 +72,16 @@ pub enum Error {
 pub struct Page {
     /// The whole name and the size of each object, in the order of the names. There may be none before the last page.
     pub objects: Vec<(String, u64)>,
+    /// The names among them that are listed as archived. S3 does not show the archives of Intelligent-Tiering.
+    pub archived: Vec<String>,
     /// The token of the next page, unless this is the last. It stays valid when the listed objects are deleted.
     pub next: Option<String>,
+}
+
+impl Page {
+    fn names_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.objects.iter_mut().map(|(name, _)| name).chain(&mut self.archived)
+    }
 }
 
 /// A kind of store. Names include the key prefix.
@@ -71,6 +97,8 @@ trait Backend: Send + Sync {
 pub struct Store {
     backend: Box<dyn Backend>,
     key_prefix: String,
+    /// The name of the last object from which bytes were read.
+    last_read: Mutex<Option<String>>,
 }
 
 impl Store {
@@ -103,7 +131,7 @@ impl Store {
             Location::Folder(root) => Box::new(Folder::new(root.clone(), creates_folder)),
             Location::Bucket(bucket) => Box::new(Cloud::new(bucket.clone(), throttle)),
         };
-        Self { backend, key_prefix: config.key_prefix.clone() }
+        Self { backend, key_prefix: config.key_prefix.clone(), last_read: Mutex::default() }
     }
 
     /// Stores an object durably and atomically, in place of any other content under its name.
@@ -117,6 +145,9 @@ impl Store {
     pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
         let expected = range.as_ref().map(|range| range.end.saturating_sub(range.start));
         let bytes = self.backend.get(&self.whole_name(name)?, range)?;
+        if !bytes.is_empty() {
+            *self.last_read() = Some(name.to_owned());
+        }
         match expected {
             Some(expected) if expected != bytes.len() as u64 => {
                 Err(Error::Failed(format!("the store returned {} bytes for a range of {expected}", bytes.len())))
@@ -125,11 +156,32 @@ impl Store {
         }
     }
 
+    /// After a failed read of `name`, returns whether the fault lies in that object and not in the access to the store.
+    ///
+    /// That holds if another object in the same outermost folder can be read, or if there is none to try.
+    pub fn can_read_others(&self, name: &str) -> bool {
+        let can_read = |other: &str| matches!(self.get(other, Some(0..1)), Ok(_) | Err(Error::Archived(_)));
+        let last_read = self.last_read().clone();
+        if last_read.is_some_and(|other| other != name && can_read(&other)) {
+            return true;
+        }
+        let folder = name.split_once('/').map_or("", |(folder, _)| folder);
+        let Ok(Page { mut objects, .. }) = self.list(folder, None) else { return false };
+        objects.retain(|(other, size)| other != name && *size > 0);
+        // Neighbours often share a fault, because one backup has written them.
+        let mut samples = objects.iter().step_by(objects.len().div_ceil(SAMPLES_MAX).max(1));
+        objects.is_empty() || samples.any(|(other, _)| can_read(other))
+    }
+
+    fn last_read(&self) -> MutexGuard<'_, Option<String>> {
+        self.last_read.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Lists the objects below a prefix, at any depth. The prefix is empty or ends with `/`.
     pub fn list(&self, prefix: &str, page: Option<&str>) -> Result<Page, Error> {
         let prefix = self.whole_prefix(prefix)?;
         let mut page = self.backend.list(&prefix, page)?;
-        page.objects.iter_mut().for_each(|(name, _)| name.replace_range(..self.key_prefix.len(), ""));
+        page.names_mut().for_each(|name| name.replace_range(..self.key_prefix.len(), ""));
         Ok(page)
     }
 

@@ -3,10 +3,10 @@
 //! The library fails a whole listing for one name that it does not accept, such as `a//b`, and drops a slash at either
 //! end of a name. The transport therefore turns each name into a single segment, and the store decodes it again.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::LazyLock;
 
-use bytes::Bytes;
 use object_store::path::Path;
 use regex_lite::{Captures, Regex};
 
@@ -18,7 +18,7 @@ pub(crate) fn is_requested(query: &str) -> bool {
 }
 
 /// Escapes the names in a page. Fails if the library would take it for the last page, although it is not.
-pub(crate) fn encode(page: &[u8]) -> io::Result<Bytes> {
+pub(crate) fn encode(page: &[u8]) -> io::Result<String> {
     static NAME: LazyLock<Regex> = LazyLock::new(|| Regex::new("<(Key|Prefix|Name)>([^<]+)").expect("a valid pattern"));
     let page = str::from_utf8(page).map_err(io::Error::other)?;
     if !page.contains("<ListBucket") && !page.contains("<EnumerationResults") {
@@ -31,7 +31,29 @@ pub(crate) fn encode(page: &[u8]) -> io::Result<Bytes> {
         ));
     }
     let escaped = |found: &Captures<'_>| format!("<{}>{}", &found[1], escape(&found[2]));
-    Ok(NAME.replace_all(page, escaped).into_owned().into())
+    Ok(NAME.replace_all(page, escaped).into_owned())
+}
+
+/// An extension of a response: the escaped names of the listed objects that must be restored before they can be read.
+#[derive(Clone, Debug)]
+pub(crate) struct Archived(pub(crate) BTreeSet<String>);
+
+impl Archived {
+    /// Reads a page that [`encode`] has returned. All classes of GCS, and S3's `GLACIER_IR`, can be read at once.
+    pub(crate) fn in_page(page: &str) -> Self {
+        let mut names = BTreeSet::new();
+        for entry in page.split("<Contents>").skip(1) {
+            if matches!(xml_text(entry, "StorageClass"), Some("GLACIER" | "DEEP_ARCHIVE")) {
+                names.extend(xml_text(entry, "Key").map(str::to_owned));
+            }
+        }
+        for entry in page.split("<Blob>").skip(1) {
+            if xml_text(entry, "AccessTier") == Some("Archive") {
+                names.extend(xml_text(entry, "Name").map(str::to_owned));
+            }
+        }
+        Self(names)
+    }
 }
 
 /// Returns the name that the store has listed.

@@ -58,8 +58,12 @@ pub(crate) enum FailureKind {
     },
     /// The condition of a PUT does not hold, or another request changes the object at the same time.
     Conflict,
-    /// A permission is missing, or the object is immutable.
+    /// A permission is missing, for the bucket, the object or its encryption key.
     Denied,
+    /// The object cannot be replaced or deleted at present.
+    Protected,
+    /// The object must be restored before it can be read.
+    Archived,
     /// The server may not know a header of the request.
     Unsupported,
     InvalidName,
@@ -105,7 +109,7 @@ impl Refusal {
 
     /// Returns the kind of the failure, and the thing to check.
     pub(crate) fn explain(&self, operation: Operation, hints: &Hints) -> (FailureKind, String) {
-        use FailureKind::{Conflict, Denied, InvalidName, Login, Missing, Other, Unsupported};
+        use FailureKind::{Archived, Conflict, Denied, InvalidName, Login, Missing, Other, Protected, Unsupported};
         let Hints { bucket, endpoint, credentials, permissions } = hints;
         let busy = FailureKind::Busy { retry_after: self.retry_after };
         let (kind, hint): (FailureKind, &str) = match (self.status, self.code.as_str()) {
@@ -114,8 +118,8 @@ impl Refusal {
             (_, "NoSuchBucket" | "InvalidBucketName" | "ContainerNotFound") => {
                 (Other, &format!("{bucket}, and create the bucket if it is new"))
             }
-            (_, "InvalidObjectState" | "BlobArchived") => {
-                (Other, "the bucket's lifecycle rules, and restore the archived objects")
+            (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => {
+                (Archived, "the bucket's lifecycle rules, and restore the archived objects")
             }
             (_, "BadDigest" | "InvalidDigest" | "Md5Mismatch" | "XAmzContentSHA256Mismatch") => {
                 (Other, "the network, any proxy and this machine's memory, because the upload arrived damaged")
@@ -133,15 +137,17 @@ impl Refusal {
                 _,
                 "InvalidUri" | "InvalidURI" | "InvalidResourceName" | "KeyTooLongError" | "XMinioInvalidObjectName",
             ) => (InvalidName, &format!("{bucket}, the key prefix and the store's rules for names")),
-            (_, "SnapshotsPresent" | "LeaseIdMissing") => (Denied, "the blob's snapshots and lease, and remove them"),
+            (_, "SnapshotsPresent" | "LeaseIdMissing") => {
+                (Protected, "the blob's snapshots and lease, and remove them")
+            }
             (401, _) => (Login, credentials),
             (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthenticationFailed")
             | (_, "ExpiredToken" | "InvalidToken" | "InvalidTokenId") => (Other, credentials),
             (400..500, _) if self.mentions(&["kms.", "kms:", "cloudkms", "keyvault"]) => {
-                (Other, "the bucket's encryption key, and the permission to use it")
+                (Denied, "the bucket's encryption key, and the permission to use it")
             }
             (400..500, _) if self.mentions(&IMMUTABLE_WORDS) => {
-                (Denied, "the bucket's retention policy and holds, which protect the object until they end")
+                (Protected, "the bucket's retention policy and holds, which protect the object until they end")
             }
             (403 | 405, _) => (
                 Denied,

@@ -12,12 +12,22 @@ use object_store::client::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tidelog_http::Client;
 use tidelog_http::http::{HeaderMap, Request, Response, header};
+use tidelog_http::progress::Watch;
 
 use crate::listing;
 
 /// The body of an error response is cut off here.
 const ERROR_BYTES_MAX: u64 = 64 * 1024;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// An extension of a request whose sender can use the start of a body.
+#[derive(Clone, Copy)]
+pub(crate) struct Resumable;
+
+/// An extension of the response to such a request, if it has only the start of its body.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("a download was interrupted, and cannot be continued: {0}")]
+pub(crate) struct Interrupted(String);
 
 /// An HTTP client for one store and its identity services.
 #[derive(Clone, Debug)]
@@ -26,32 +36,43 @@ pub struct Transport {
     /// The store's host, if it may use plain HTTP.
     host: Option<String>,
     bytes_max: u64,
-    before_request: fn(),
+    on_progress: fn(),
 }
 
 impl Transport {
-    /// Creates a transport that fails for a response of more than `bytes_max`.
-    pub fn new(client: Client, host: Option<String>, bytes_max: u64, before_request: fn()) -> Self {
-        Self { client: Arc::new(client), host, bytes_max, before_request }
+    /// Creates a transport that fails for a response of more than `bytes_max`. It calls `on_progress` before each
+    /// request, and while its bytes move.
+    pub fn new(client: Client, host: Option<String>, bytes_max: u64, on_progress: fn()) -> Self {
+        Self { client: Arc::new(client), host, bytes_max, on_progress }
     }
 
     /// Sends a request and reads the response, whatever its status. The error holds no secret.
     pub fn send(&self, request: Request<&[u8]>, bypass_proxy: bool) -> Result<Response<Bytes>, String> {
-        (self.before_request)();
+        (self.on_progress)();
+        let _watch = Watch::start(Box::new(self.on_progress));
+        let is_resumable = request.extensions().get::<Resumable>().is_some();
         let range_bytes = range_bytes(request.headers());
         self.client.exchange(request, bypass_proxy, |mut response| {
             let status = response.status();
             let body = response.body_mut();
             // One byte more than the range is enough to notice a response that is too long, or ignores the range.
             let cut = if status.is_success() { range_bytes } else { Some(ERROR_BYTES_MAX) };
-            let content = match cut.filter(|cut| *cut < self.bytes_max) {
+            let is_within_limit = body.content_length().is_some_and(|len| len <= self.bytes_max);
+            let mut content = Vec::new();
+            let read = match cut.filter(|cut| *cut < self.bytes_max) {
                 Some(cut) => {
-                    let mut content = Vec::with_capacity(cut as usize + 1);
-                    body.as_reader().take(cut + 1).read_to_end(&mut content)?;
-                    content
+                    content.reserve_exact(cut as usize + 1);
+                    body.as_reader().take(cut + 1).read_to_end(&mut content)
                 }
-                None => body.with_config().limit(self.bytes_max).read_to_vec()?,
+                None => body.with_config().limit(self.bytes_max).reader().read_to_end(&mut content),
             };
+            if let Err(error) = read {
+                let can_continue = is_resumable && status.is_success() && is_within_limit && !content.is_empty();
+                if !can_continue {
+                    return Err(error.into());
+                }
+                response.extensions_mut().insert(Interrupted(tidelog_http::describe(&error.into())));
+            }
             Ok(response.map(|_| content.into()))
         })
     }
@@ -73,8 +94,9 @@ impl HttpService for Transport {
         let bypass_proxy = head.uri.scheme_str() == Some("http") && !is_for_store;
         let is_listing = head.uri.query().is_some_and(listing::is_requested);
         match self.send(Request::from_parts(head, &body[..]), bypass_proxy) {
-            Ok(response) if is_listing && response.status().is_success() => {
+            Ok(mut response) if is_listing && response.status().is_success() => {
                 let page = listing::encode(response.body()).map_err(|it| HttpError::new(HttpErrorKind::Decode, it))?;
+                response.extensions_mut().insert(listing::Archived::in_page(&page));
                 Ok(response.map(|_| page.into()))
             }
             Ok(response) => Ok(response.map(Into::into)),

@@ -75,7 +75,7 @@ impl Upload<'_> {
                     (not_stored(), needed)
                 }
                 // An immutable bucket refuses to replace an object, even with the same bytes.
-                Err(failure) if failure.kind == FailureKind::Denied => {
+                Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Protected) => {
                     return if matches!(self.needed_put(), Ok(None)) { Ok(()) } else { Err(failure) };
                 }
                 Err(failure) if matches!(failure.kind, FailureKind::Conflict | FailureKind::Missing) => {

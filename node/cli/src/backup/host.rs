@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use tidelog_protocol::time::{Instant, Now};
 use tidelog_service::client::{Driver, OperationResult, sleep};
 use tidelog_service::clock::Clock;
 use tidelog_service::durability::sync_all;
-use tidelog_service::info;
-use tidelog_store::Store;
+use tidelog_service::{info, warn};
+use tidelog_store::{Store, StoreConfig};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
@@ -51,27 +51,47 @@ type Named = Arc<(Store, String)>;
 #[derive(Clone)]
 pub(crate) struct Stores {
     backups: Named,
+    /// The folder of `backups`, until the first write creates it. A refused backup thus leaves a mount point empty.
+    new_folder: Arc<Mutex<Option<PathBuf>>>,
     remote: Option<Named>,
     data_dir: PathBuf,
 }
 
-fn open(path: &Path, creates_folder: bool) -> Result<Named, CommandError> {
-    // A mistyped name of a settings file must not become a folder, and neither must a missing mount.
-    if creates_folder && !path.exists() && path.extension().is_none() && !path.to_string_lossy().contains("://") {
-        let created = fs::DirBuilder::new().mode(0o700).create(path);
-        created.map_err(|error| format!("cannot create the folder {}: {error}", path.display()))?;
+/// A mistyped name of a settings file must not become a folder.
+fn is_new_folder(path: &Path) -> bool {
+    !path.exists() && path.extension().is_none() && !path.to_string_lossy().contains("://")
+}
+
+/// Creates no parent, because that may be a missing mount.
+fn create_folder(path: &Path) -> Result<(), Error> {
+    match fs::DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if !path.is_dir() => Err(Error::Io(format!("cannot create the folder {}: {error}", path.display()))),
+        _ => Ok(()),
     }
-    let config = store_flag::config(path)?;
-    Ok(Arc::new((Store::open_with_retries(&config), config.to_string())))
+}
+
+fn open(config: &StoreConfig) -> Named {
+    Arc::new((Store::open_with_retries(config), config.to_string()))
 }
 
 impl Stores {
     pub(crate) fn open(path: &Path, creates_folder: bool) -> Result<Self, CommandError> {
-        Ok(Self { backups: open(path, creates_folder)?, remote: None, data_dir: PathBuf::new() })
+        let new_folder = (creates_folder && is_new_folder(path)).then(|| path.to_owned());
+        let config = if new_folder.is_some() { StoreConfig::folder(path) } else { store_flag::config(path)? };
+        let new_folder = Arc::new(Mutex::new(new_folder));
+        Ok(Self { backups: open(&config), new_folder, remote: None, data_dir: PathBuf::new() })
+    }
+
+    /// Returns the address of the backups' store, which has no secret.
+    pub(super) fn location(&self) -> String {
+        self.backups.1.clone()
     }
 
     pub(super) fn set_remote(&mut self, path: &Path, creates_folder: bool) -> Result<(), CommandError> {
-        self.remote = Some(open(path, creates_folder)?);
+        if creates_folder && is_new_folder(path) {
+            create_folder(path)?;
+        }
+        self.remote = Some(open(&store_flag::config(path)?));
         Ok(())
     }
 
@@ -79,9 +99,22 @@ impl Stores {
         self.data_dir = path.to_owned();
     }
 
+    fn request_backups(&self, command: &StoreCommand) -> Done {
+        let mut new_folder = self.new_folder.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(path) = &*new_folder {
+            if matches!(command, StoreCommand::List { .. }) {
+                return Ok(Output::default());
+            }
+            create_folder(path).map_err(|error| Failure::Refused(error.to_string()))?;
+            *new_folder = None;
+        }
+        drop(new_folder);
+        request(&self.backups, command)
+    }
+
     fn execute(&self, op: Op) -> Done {
         let (file, result) = match op {
-            Op::Store(command) => return request(&self.backups, &command),
+            Op::Store(command) => return self.request_backups(&command),
             Op::Remote(command) => {
                 let hint = "they are only in the store of tiered storage, so pass that as --remote-store";
                 return request(self.remote.as_ref().ok_or_else(|| Failure::Refused(hint.to_owned()))?, &command);
@@ -98,7 +131,9 @@ impl Stores {
             Op::Sync(file) => {
                 (file, File::open(self.data_dir.join(file.name())).and_then(|it| sync_all(&it)).map(|()| Vec::new()))
             }
-            Op::Broker(..) => return Err(Failure::Refused("this command has no cluster".to_owned())),
+            Op::Broker(..) | Op::BrokerRead(..) => {
+                return Err(Failure::Refused("this command has no cluster".to_owned()));
+            }
         };
         let path = self.data_dir.join(file.name());
         let failed = |error| format!("cannot write {}: {error}; fix the cause, and repeat the command", path.display());
@@ -117,14 +152,26 @@ fn request(named: &Named, command: &StoreCommand) -> Done {
         }
         StoreCommand::List { prefix, page } => store.list(prefix, page.as_deref()).map(|it| Output {
             objects: it.objects,
+            archived: it.archived,
             next: it.next,
             ..Output::default()
         }),
         StoreCommand::Delete { name } => store.delete(name).map(|()| Output::default()),
     });
-    result.map_err(|error| match error {
-        tidelog_store::Error::Missing => Failure::Missing,
-        error => Failure::Failed(format!("a request to {name} has failed: {error}")),
+    result.map_err(|error| {
+        use tidelog_store::Error::{Archived, Denied, Failed, Missing, Protected, Unreadable};
+        let reason = format!("a request to {name} has failed: {error}");
+        match (error, command) {
+            (Missing, _) => Failure::Missing,
+            (Archived(_), StoreCommand::Get { .. }) => Failure::Unreadable(reason),
+            // Wrong credentials or a dead mount must not look like the loss of every object.
+            (Denied(_) | Unreadable(_), StoreCommand::Get { name, .. }) if store.can_read_others(name) => {
+                Failure::Unreadable(reason)
+            }
+            (Protected(_), _) => Failure::Protected(reason),
+            (Archived(_) | Denied(_), _) => Failure::Refused(reason),
+            (Unreadable(_) | Failed(_), _) => Failure::Failed(reason),
+        }
     })
 }
 
@@ -198,8 +245,13 @@ impl Host for CommandHost {
     fn start(&mut self, op: Op) -> u64 {
         self.last_ticket += 1;
         let ticket = self.last_ticket;
-        if let (Op::Broker(node, message), Some(driver)) = (&op, &mut self.driver) {
-            self.calls.insert(driver.call(Operation::Nodes(NodeOperation::Backup(*node, message.clone()))), ticket);
+        let call = match &op {
+            Op::Broker(node, message) => Some(NodeOperation::Backup(*node, message.clone())),
+            Op::BrokerRead(node, message) => Some(NodeOperation::BackupRead(*node, message.clone())),
+            _ => None,
+        };
+        if let (Some(call), Some(driver)) = (call, &mut self.driver) {
+            self.calls.insert(driver.call(Operation::Nodes(call)), ticket);
             return ticket;
         }
         let stores = self.stores.clone();
@@ -234,6 +286,12 @@ impl Host for CommandHost {
             Progress::Retrying(reason) if self.last_reason != reason => {
                 reason.clone_into(&mut self.last_reason);
                 info!("trying again, because {}", tidelog_text::escape(reason));
+            }
+            Progress::Unrecorded(reason) => {
+                warn!(
+                    "the backup is stored, but the cluster's metrics will not show it: {}",
+                    tidelog_text::escape(reason)
+                );
             }
             Progress::Bytes(..) | Progress::Retrying(_) | Progress::Committing(_) => {}
         }

@@ -2,7 +2,7 @@
 
 use tidelog_store::{Error, Store};
 
-use crate::stand_in::{Api, StandIn, refusal};
+use crate::stand_in::{Api, StandIn, refusal, response};
 
 const APIS: [Api; 3] = [Api::S3, Api::Gcs, Api::Azure];
 
@@ -12,7 +12,7 @@ fn put(server: &StandIn) -> Result<(), Error> {
 
 #[track_caller]
 fn assert_fails<T: std::fmt::Debug>(result: Result<T, Error>, expected: &str) {
-    assert!(matches!(&result, Err(Error::Failed(message)) if message.contains(expected)), "{expected}: {result:?}");
+    assert!(result.as_ref().is_err_and(|error| error.to_string().contains(expected)), "{expected}: {result:?}");
 }
 
 #[test]
@@ -109,8 +109,95 @@ fn immutable_bucket_accepts_a_repeated_upload_of_the_same_bytes() {
         });
         assert_eq!([put(&server), put(&server)], [Ok(()), Ok(())], "{code}");
         assert_fails(server.store.put("a", "else".into()), "retention policy");
-        assert_fails(server.store.delete("a"), "retention policy");
+        assert!(matches!(server.store.delete("a"), Err(Error::Protected(_))), "{code}");
     }
+}
+
+#[test]
+fn object_lock_is_told_from_a_missing_permission() {
+    let server = StandIn::start(Api::S3);
+    let message = "<Message>Access Denied because object protected by object lock.</Message>";
+    server.intercept(move |_, _| Some(response(403, &format!("<Error><Code>AccessDenied</Code>{message}</Error>"))));
+    assert!(matches!(server.store.delete("a"), Err(Error::Protected(_))));
+    server.intercept(|_, _| Some(refusal(403, "AccessDenied")));
+    assert!(matches!(server.store.delete("a"), Err(Error::Denied(_))));
+}
+
+#[test]
+fn archived_object_is_listed_and_refused_as_such() {
+    let s3 = |name, class| {
+        format!(
+            "<Contents><Key>{name}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>\
+             <StorageClass>{class}</StorageClass></Contents>"
+        )
+    };
+    let azure = |name, tier| {
+        format!(
+            "<Blob><Name>{name}</Name><Properties><Last-Modified>Thu, 01 Jan 2026 00:00:00 GMT</Last-Modified>\
+             <Content-Length>1</Content-Length><Content-Type>a/b</Content-Type><AccessTier>{tier}</AccessTier>\
+             </Properties></Blob>"
+        )
+    };
+    let s3 = [s3("p/a", "GLACIER_IR"), s3("p/b/1", "GLACIER"), s3("p/c", "DEEP_ARCHIVE")].concat();
+    let azure = [azure("p/a", "Cold"), azure("p/b/1", "Archive"), azure("p/c", "Archive")].concat();
+    for (api, page, status, code) in [
+        (Api::S3, format!("<ListBucketResult>{s3}</ListBucketResult>"), 403, "InvalidObjectState"),
+        (Api::Azure, format!("<EnumerationResults><Blobs>{azure}</Blobs></EnumerationResults>"), 409, "BlobArchived"),
+    ] {
+        let server = StandIn::start(api);
+        server.intercept(move |it, _| {
+            Some(if it.name.is_empty() { response(200, &page) } else { refusal(status, code) })
+        });
+        assert_eq!(server.store.list("p/", None).expect("the bucket can be listed").archived, ["p/b/1", "p/c"]);
+        assert!(matches!(server.store.get("p/c", None), Err(Error::Archived(_))), "{code}");
+    }
+}
+
+#[test]
+fn denial_of_one_object_is_told_from_that_of_all() {
+    let server = StandIn::start(Api::Azure);
+    server.bucket().objects.extend(["p/a/1", "p/a/2", "p/b/1"].map(|name| (name.to_owned(), "good".into())));
+    for (denied, expected) in [("p/a/", true), ("p/", false), ("", false)] {
+        server.intercept(move |it, _| it.name.starts_with(denied).then(|| refusal(403, "AuthorizationFailure")));
+        assert!(matches!(server.store.get("p/a/1", None), Err(Error::Denied(_))));
+        assert_eq!(server.store.can_read_others("p/a/1"), expected, "{denied}");
+    }
+}
+
+#[test]
+fn interrupted_download_continues_where_it_stopped() {
+    for server in APIS.map(StandIn::start) {
+        server.bucket().objects.insert("a".to_owned(), "0123456789".into());
+        server.bucket().cuts_after = Some(3);
+        assert_eq!(server.store.get("a", None), Ok("0123456789".into()));
+        assert_eq!(server.store.get("a", Some(2..9)), Ok("2345678".into()));
+        assert_eq!(server.bucket().sent_bytes, 10 + 7);
+    }
+}
+
+#[test]
+fn interrupted_download_keeps_its_bytes_through_a_short_outage() {
+    let server = StandIn::start(Api::S3);
+    server.bucket().objects.insert("a".to_owned(), "0123456789".into());
+    server.bucket().cuts_after = Some(6);
+    let mut responses = vec![Some(response(503, "")), None];
+    server.intercept(move |_, _| responses.pop().flatten());
+    assert_eq!(server.store.get("a", None), Ok("0123456789".into()));
+    assert_eq!(server.bucket().sent_bytes, 10);
+}
+
+#[test]
+fn interrupted_download_does_not_join_two_versions() {
+    let server = StandIn::start(Api::S3);
+    server.bucket().objects.insert("a".to_owned(), "0123456789".into());
+    server.bucket().cuts_after = Some(6);
+    server.intercept(|request, objects| {
+        if request.headers.contains_key("range") {
+            objects.insert("a".to_owned(), "abcdefghij".into());
+        }
+        None
+    });
+    assert_fails(server.store.get("a", None), "interrupted");
 }
 
 #[test]

@@ -33,8 +33,12 @@ pub(crate) struct Response {
     body: Vec<u8>,
 }
 
+pub(crate) fn response(status: u16, body: &str) -> Response {
+    Response { status, headers: String::new(), body: body.into() }
+}
+
 pub(crate) fn refusal(status: u16, code: &str) -> Response {
-    Response { status, headers: String::new(), body: format!("<Error><Code>{code}</Code></Error>").into() }
+    response(status, &format!("<Error><Code>{code}</Code></Error>"))
 }
 
 type Objects = BTreeMap<String, Vec<u8>>;
@@ -51,6 +55,10 @@ pub(crate) struct Bucket {
     pub(crate) refuses_early: bool,
     /// The number of further uploads in which one bit changes on the way.
     pub(crate) damages: usize,
+    /// The number of bytes of a body after which the connection is closed.
+    pub(crate) cuts_after: Option<usize>,
+    /// The bytes of all bodies that were sent.
+    pub(crate) sent_bytes: usize,
     methods: Vec<String>,
     intercept: Option<Intercept>,
 }
@@ -132,7 +140,9 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> io::Result<()> {
         return Ok(());
     }
     let head = format!("HTTP/1.1 {status} \r\nConnection: close\r\nContent-Length: {}\r\n{headers}\r\n", body.len());
-    stream.write_all(&[head.as_bytes(), &body].concat())
+    let sent = &body[..body.len().min(bucket.cuts_after.unwrap_or(usize::MAX))];
+    bucket.sent_bytes += sent.len();
+    stream.write_all(&[head.as_bytes(), sent].concat())
 }
 
 impl Bucket {
@@ -160,6 +170,11 @@ impl Bucket {
         headers.extend(request.headers.get("content-md5").map(|echo| format!("Content-MD5: {echo}\r\n")));
         if request.method == "DELETE" {
             self.objects.remove(&request.name);
+        }
+        if let Some((first, last)) = request.headers.get("range").and_then(|it| it["bytes=".len()..].split_once('-')) {
+            headers += &format!("Content-Range: bytes {first}-{last}/{}\r\n", content.len());
+            let range = first.parse().expect("a position")..=last.parse::<usize>().expect("a position");
+            return Response { status: 206, headers, body: content[range].to_vec() };
         }
         Response { status: 200, headers, body: if request.method == "GET" { content } else { Vec::new() } }
     }
