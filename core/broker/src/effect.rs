@@ -119,6 +119,12 @@ pub enum Input {
         /// The request's result.
         result: StoreResult,
     },
+    /// A request to the object store is slow, but does not hang: its bytes move, or those of the requests before it do.
+    /// Delivered about once per second, and possibly after [`Input::StoreDone`].
+    StoreProgress {
+        /// The id from the [`Effect::Store`].
+        op: OpId,
+    },
 }
 
 impl Input {

@@ -3,6 +3,9 @@
 //! Reads, the marker with the counter, and all other commands have separate threads, so that none of them waits behind
 //! another kind. The threads are never joined: a store that hangs must not delay a shutdown, and the broker expects
 //! that a command may take effect after it has stopped.
+//!
+//! A command makes progress while its bytes move, or while it waits behind commands whose bytes move. It fails only if
+//! it has made none for the whole deadline.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +19,7 @@ use tidelog_broker::object_store::names::{COUNTER_FOLDER, Kind, Object, ObjectHa
 use tidelog_broker::object_store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 use tidelog_protocol::id::OpId;
 use tidelog_service::warn;
-use tidelog_store::Store;
+use tidelog_store::{Store, Watch};
 
 use crate::inbox::Inbox;
 
@@ -27,6 +30,8 @@ const _: () = assert!(READ_THREADS + WRITE_THREADS < tidelog_store::CALLS_MAX);
 /// Longer than the timeouts of one HTTP request together. It is for a file system, whose calls have none.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(150);
 const CHECKS_PER_DEADLINE: u32 = 30;
+/// The shortest time between two reports of a command's progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// An empty file in the data directory of a node that last ran with a store.
 const IN_USE_FILE: &str = "tiered";
@@ -43,8 +48,41 @@ pub(crate) struct StoreThreads {
 struct Shared {
     store: Store,
     inbox: Inbox,
-    /// The commands without a result, and the time of their submission. The thread that removes one reports it.
-    pending: Mutex<BTreeMap<OpId, (Instant, StoreCommand)>>,
+    /// The commands without a result. The thread that removes one reports it.
+    pending: Mutex<BTreeMap<OpId, Pending>>,
+}
+
+struct Pending {
+    command: StoreCommand,
+    /// The threads for which it waits, until it begins.
+    queue: Option<Pool>,
+    /// The time of its submission, or of the last report of its progress.
+    last_progress: Instant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pool {
+    Reads,
+    Writes,
+    Marker,
+}
+
+impl Pool {
+    fn of(command: &StoreCommand) -> Self {
+        match command {
+            // Of the broker's objects, only the marker lies directly in the cluster's folder.
+            StoreCommand::Get { name, .. } if name.matches('/').count() == 1 => Self::Marker,
+            StoreCommand::Put { name, .. }
+            | StoreCommand::List { prefix: name, .. }
+            | StoreCommand::Delete { name }
+                if name.split('/').nth(1) == Some(COUNTER_FOLDER) =>
+            {
+                Self::Marker
+            }
+            StoreCommand::Get { .. } => Self::Reads,
+            _ => Self::Writes,
+        }
+    }
 }
 
 impl StoreThreads {
@@ -69,21 +107,14 @@ impl StoreThreads {
 
     /// Queues a command.
     pub(crate) fn submit(&self, op: OpId, command: StoreCommand) {
-        let pool = match &command {
-            // Of the broker's objects, only the marker lies directly in the cluster's folder.
-            StoreCommand::Get { name, .. } if name.matches('/').count() == 1 => &self.marker,
-            StoreCommand::Put { name, .. }
-            | StoreCommand::List { prefix: name, .. }
-            | StoreCommand::Delete { name }
-                if name.split('/').nth(1) == Some(COUNTER_FOLDER) =>
-            {
-                &self.marker
-            }
-            StoreCommand::Get { .. } => &self.reads,
-            _ => &self.writes,
+        let pool = Pool::of(&command);
+        let queue = match pool {
+            Pool::Reads => &self.reads,
+            Pool::Writes => &self.writes,
+            Pool::Marker => &self.marker,
         };
-        self.shared.pending().insert(op, (Instant::now(), command));
-        pool.send(op).expect("the threads run until their queue is dropped");
+        self.shared.pending().insert(op, Pending { command, queue: Some(pool), last_progress: Instant::now() });
+        queue.send(op).expect("the threads run until their queue is dropped");
     }
 }
 
@@ -107,20 +138,49 @@ fn start_pool(name: &str, threads: usize, shared: &Arc<Shared>) -> io::Result<mp
 }
 
 impl Shared {
-    fn pending(&self) -> MutexGuard<'_, BTreeMap<OpId, (Instant, StoreCommand)>> {
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<OpId, Pending>> {
         self.pending.lock().expect("the lock of the commands is not poisoned")
     }
 
-    fn run(&self, op: OpId) {
-        let Some((_, command)) = self.pending().get(&op).cloned() else { return };
+    /// Takes a command out of its queue, unless it has failed there.
+    fn begin(&self, op: OpId) -> Option<StoreCommand> {
+        let mut all = self.pending();
+        let pending = all.get_mut(&op)?;
+        pending.queue = None;
+        Some(pending.command.clone())
+    }
+
+    fn run(self: &Arc<Self>, op: OpId) {
+        let Some(command) = self.begin(op) else { return };
+        let pool = Pool::of(&command);
+        let shared = Arc::clone(self);
+        let _watch = Watch::start(Box::new(move || shared.report_progress(op, pool)));
         // A response that makes the library panic must not stop the broker.
         let result = catch_unwind(AssertUnwindSafe(|| execute(&self.store, command)));
-        self.report(op, result.unwrap_or_else(|_| Err(StoreError::Failed("the store's client panicked".to_owned()))));
+        let result = result.unwrap_or_else(|_| Err(StoreError::Failed("the store's client panicked".to_owned())));
+        let has_succeeded = result.is_ok();
+        self.report(op, result);
+        if has_succeeded {
+            self.report_progress(op, pool);
+        }
+    }
+
+    /// Reports the progress of a command of this pool, and of those that wait for the pool.
+    fn report_progress(&self, op: OpId, pool: Pool) {
+        let now = Instant::now();
+        let mut advanced = Vec::new();
+        for (other, pending) in self.pending().iter_mut() {
+            if (*other == op || pending.queue == Some(pool)) && now >= pending.last_progress + PROGRESS_EVERY {
+                pending.last_progress = now;
+                advanced.push(*other);
+            }
+        }
+        advanced.into_iter().for_each(|op| self.inbox.input(Input::StoreProgress { op }));
     }
 
     fn fail_overdue(&self, deadline: Duration) {
         let overdue: Vec<OpId> =
-            self.pending().iter().filter(|(_, (since, _))| since.elapsed() >= deadline).map(|(op, _)| *op).collect();
+            self.pending().iter().filter(|(_, it)| it.last_progress.elapsed() >= deadline).map(|(op, _)| *op).collect();
         for op in overdue {
             let reason = format!("the store did not respond in {} s; check its server or mount", deadline.as_secs());
             self.report(op, Err(StoreError::Failed(reason)));

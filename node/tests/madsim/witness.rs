@@ -145,6 +145,7 @@ impl Seen {
             | Input::OlderPeer { .. }
             | Input::Computed { .. }
             | Input::StoreDone { .. }
+            | Input::StoreProgress { .. }
             | Input::Stop => {}
         }
     }

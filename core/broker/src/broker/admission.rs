@@ -3,8 +3,10 @@
 
 use super::Broker;
 use crate::effect::Input;
+use crate::id::ConnId;
 use crate::input_queue::{Class, FullShares, Origin};
 use crate::kafka::ApiKey;
+use crate::mutants::Mutant;
 use crate::requests::listing_size::listing_bytes;
 
 /// Returns where an input waits. Without a broker, no request counts as a listing.
@@ -35,8 +37,14 @@ pub fn origin(broker: Option<&Broker>, input: &Input) -> Origin {
         | Input::Discovered { .. }
         | Input::OlderPeer { .. }
         | Input::Called { .. }
-        | Input::StoreDone { .. } => Origin::Broker,
+        | Input::StoreDone { .. }
+        | Input::StoreProgress { .. } => Origin::Broker,
     }
+}
+
+/// Returns whether a quota holds back the responses of a connection. Its requests then need no memory.
+pub fn is_held_by_quota(broker: &Broker, conn: ConnId) -> bool {
+    broker.connections.holds_responses(conn)
 }
 
 /// Returns the kinds of response that have used up their memory. A request starts while any is left, so one can always
@@ -46,6 +54,7 @@ pub fn full_shares(broker: &Broker) -> FullShares {
     let settings = &broker.config.settings;
     FullShares {
         fetch: broker.requests.fetch_bytes() >= settings.fetch_bytes.saturating_add(settings.first_batches_bytes),
-        listings: broker.connections.listing_bytes() >= settings.listing_bytes,
+        listings: broker.connections.listing_bytes() >= settings.listing_bytes
+            && !broker.config.mutants.planted(Mutant::ListingsNeverWait),
     }
 }

@@ -1,7 +1,7 @@
 //! The object store of tiered storage, as the broker sees it: the commands that the host runs, and the objects' names.
 //!
-//! The broker decides all names, retries and deletions. The host makes one attempt at each command, with a deadline. A
-//! command that has failed may still take effect, even much later.
+//! The broker decides all names, retries and deletions. The host makes one attempt at each command, and ends it if it
+//! stalls. A command that has failed may still take effect, even much later.
 
 pub mod names;
 mod status;

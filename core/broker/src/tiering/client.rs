@@ -69,7 +69,8 @@ pub(super) struct Pending {
     operation: Operation,
     /// The name or prefix that it concerns.
     pub(super) name: String,
-    began: Instant,
+    /// When it began, or when the host has last reported its progress.
+    last_progress: Instant,
 }
 
 #[derive(Default, Debug)]
@@ -126,8 +127,14 @@ impl Client {
         *count += 1;
         self.last_op += 1;
         let op = OpId(self.last_op);
-        self.in_flight.insert(op, Pending { owner, operation, name: name.clone(), began: cx.now });
+        self.in_flight.insert(op, Pending { owner, operation, name: name.clone(), last_progress: cx.now });
         cx.out.push(Effect::Store { op, command });
+    }
+
+    pub(super) fn progressed(&mut self, op: OpId, now: Instant) {
+        if let Some(pending) = self.in_flight.get_mut(&op) {
+            pending.last_progress = now;
+        }
     }
 
     /// Records whether the store has served a command. It has if it reports that the object is missing.
@@ -155,8 +162,8 @@ impl Client {
         self.operations.forget_old_failures(cx.now, &settings);
         let mut hanging = None;
         for pending in self.in_flight.values() {
-            if self.operations.check_pending(pending.operation, pending.began, cx.now, &settings) {
-                hanging = Some((pending.name.clone(), cx.now.since(pending.began)));
+            if self.operations.check_pending(pending.operation, pending.last_progress, cx.now, &settings) {
+                hanging = Some((pending.name.clone(), cx.now.since(pending.last_progress)));
             }
         }
         if let Some((name, wait)) = hanging {

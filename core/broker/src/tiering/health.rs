@@ -29,7 +29,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// Returns the review intervals without any response after which a request counts as hanging.
+    /// Returns the review intervals without any progress after which a request counts as hanging.
     pub(super) fn reviews_max(self) -> u64 {
         if matches!(self, Self::Upload | Self::Reread) { 30 } else { 10 }
     }
@@ -87,16 +87,16 @@ impl Operations {
             streak.count >= FAILURES_MIN && now >= streak.first + settings.reviews(FAILURES_MIN.into());
     }
 
-    /// Checks a request that has been in flight since `began`. Returns whether its kind has only now begun to fail.
+    /// Checks a request that has made no progress since `last`. Returns whether its kind has only now begun to fail.
     pub(super) fn check_pending(
         &mut self,
         operation: Operation,
-        began: Instant,
+        last: Instant,
         now: Instant,
         settings: &StoreSettings,
     ) -> bool {
         // Requests that share a slow link wait for each other.
-        let since = self.last_successes.get(&operation).map_or(began, |success| began.max(*success));
+        let since = self.last_successes.get(&operation).map_or(last, |success| last.max(*success));
         now >= since + settings.reviews(operation.reviews_max())
             && !std::mem::replace(&mut self.streak(operation, now).is_failing, true)
     }

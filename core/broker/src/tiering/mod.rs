@@ -232,6 +232,11 @@ impl Tiering {
         self.cache.bytes
     }
 
+    /// Keeps a slow request from counting as hanging, which would move the leaderships and abandon their uploads.
+    pub(crate) fn store_progress(&mut self, op: OpId, now: Instant) {
+        self.client.progressed(op, now);
+    }
+
     fn is_store_usable(&self) -> bool {
         self.identity() == StoreHealth::Usable
     }

@@ -78,6 +78,20 @@ fn hanging_store_is_reported_after_ten_review_intervals() {
 }
 
 #[test]
+fn slow_request_counts_as_hanging_only_once_its_progress_ends() {
+    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    fixture.configure(super::tiered::FETCH_WAIT, Some("1"));
+    fixture.cluster.store.holds = |_, command| is_download(command);
+    for _ in 0..5 {
+        fixture.keep_reading(300);
+        fixture.cluster.advance_store_commands();
+        assert_eq!(fixture.store_status(1), (StoreHealth::Usable, String::new()));
+    }
+    fixture.keep_reading(700);
+    assert_eq!(fixture.store_status(1).0, StoreHealth::Failing);
+}
+
+#[test]
 fn broker_that_cannot_read_gives_up_its_leadership_until_it_can() {
     let mut fixture = Fixture::tiered(3, &[1, 2, 3], |_| {});
     fixture.cluster.store.refuses = |node, command| node == ONE && is_download(command);

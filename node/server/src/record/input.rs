@@ -91,6 +91,10 @@ fn put_input(out: &mut Vec<u8>, input: &Input, frame: Option<&Bytes>) {
             out.put_u64_le(op.0);
             put_store_result(out, result);
         }
+        Input::StoreProgress { op } => {
+            out.put_u8(16);
+            out.put_u64_le(op.0);
+        }
         Input::Stop => out.put_u8(7),
         Input::Lost { node } => put_node(out, 8, *node),
     }
@@ -195,6 +199,7 @@ pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malf
         13 => Input::StoreDone { op: OpId(r.u64()?), result: take_store_result(r)? },
         14 => Input::Called { node: NodeId(r.u32()?), cluster: ClusterId(r.array()?) },
         15 => Input::OlderPeer { node: NodeId(r.u32()?) },
+        16 => Input::StoreProgress { op: OpId(r.u64()?) },
         _ => return Err(Malformed),
     };
     r.end()?;
@@ -263,6 +268,7 @@ mod tests {
             Input::Computed { job: JobId(5), output: Output::FoundTimestamp(None) },
             stored(Ok(StoreOutput::Listed { objects: vec![("a/b".to_owned(), 3)], next: Some("c".to_owned()) })),
             stored(Ok(StoreOutput::Read(Bytes::from_static(b"read")))),
+            Input::StoreProgress { op: OpId(7) },
             stored(Ok(StoreOutput::Done)),
             stored(Err(StoreError::Missing)),
             stored(Err(StoreError::Failed("why".to_owned()))),

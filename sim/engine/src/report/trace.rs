@@ -64,6 +64,7 @@ pub(crate) fn input(digest: &mut Digest, input: &Input) {
         }
         Input::Computed { job, .. } => hash(&[7, job.0]),
         Input::StoreDone { op, result } => hash(&[14, op.0, result.is_ok().into()]),
+        Input::StoreProgress { op } => hash(&[60, op.0]),
         Input::Identified { conn, .. } => hash(&[12, conn.0]),
         Input::Discovered { node } => hash(&[13, u64::from(node.0)]),
         Input::Called { node, .. } => hash(&[45, u64::from(node.0)]),

@@ -157,6 +157,7 @@ impl World {
             | Input::OlderPeer { .. }
             | Input::Computed { .. }
             | Input::StoreDone { .. }
+            | Input::StoreProgress { .. }
             | Input::Stop => {}
         }
         true
@@ -592,7 +593,7 @@ fn batch_len(host: &mut Host, scenario: &Scenario) -> usize {
     scenario.variations.step_inputs.map_or(usize::MAX, |max| host.step_rng.between(1, max.get().into()) as usize)
 }
 
-/// What is known of a step before the broker takes it. Times are in microseconds.
+/// The drawn times of a step, and the reserved memory before it. Times are in microseconds.
 #[derive(Clone, Copy)]
 struct StepStart {
     /// Its time without that of its work.

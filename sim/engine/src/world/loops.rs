@@ -43,6 +43,7 @@ impl From<&Input> for Cause {
             | Input::Wake
             | Input::Computed { .. }
             | Input::StoreDone { .. }
+            | Input::StoreProgress { .. }
             | Input::DiskSpace(_)
             | Input::Identified { .. }
             | Input::Discovered { .. }

@@ -124,6 +124,7 @@ impl Scope<'_> {
             Input::Identified { identity, .. } => {
                 (format!("accepts a login of {}", identity.principal), Weight::Routine)
             }
+            Input::StoreProgress { .. } => ("waits for a slow object store".to_owned(), Weight::Routine),
             Input::DiskSpace(_) => ("measures its free disk space".to_owned(), Weight::Routine),
             Input::Stop => ("begins a controlled shutdown".to_owned(), Weight::Major),
         };

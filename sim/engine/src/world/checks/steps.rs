@@ -80,7 +80,7 @@ fn input_kind(input: &Input) -> u64 {
     match input {
         Input::Request { request, .. } if !request.batches.is_empty() => 7,
         Input::Opened { .. } | Input::Request { .. } | Input::Flushed { .. } | Input::Closed { .. } => 0,
-        Input::Wake | Input::DiskSpace(_) | Input::Identified { .. } => 1,
+        Input::Wake | Input::DiskSpace(_) | Input::Identified { .. } | Input::StoreProgress { .. } => 1,
         Input::Lost { .. } | Input::Discovered { .. } | Input::Called { .. } | Input::OlderPeer { .. } => 2,
         Input::DiskDone { result, .. } => 3 + u64::from(result.is_err()),
         Input::Computed { .. } => 5,
