@@ -166,9 +166,13 @@ impl AdminRequest {
             | Self::Upgrade { .. } => true,
             Self::Group(request) => request.is_mutation(),
             Self::GroupAdmin(request) => request.is_mutation(),
-            Self::Nodes(operation) => {
-                !matches!(operation, NodeOperation::Describe | NodeOperation::DescribePause | NodeOperation::Backup(..))
-            }
+            Self::Nodes(operation) => !matches!(
+                operation,
+                NodeOperation::Describe
+                    | NodeOperation::DescribePause
+                    | NodeOperation::Backup(..)
+                    | NodeOperation::BackupRead(..)
+            ),
             Self::Security(operation) => security_admin::is_mutation(operation),
             Self::Topic(request) => request.is_mutation(),
             Self::Transaction(request) => request.is_mutation(),
@@ -205,6 +209,11 @@ impl AdminRequest {
         }
     }
 
+    /// Whether the request is one of many with large responses, which would delay all others on a slow link.
+    pub(super) fn is_transfer(&self) -> bool {
+        matches!(self, Self::Nodes(NodeOperation::BackupRead(..)))
+    }
+
     /// The broker that must receive the request.
     pub(super) fn broker(&self) -> Option<i32> {
         match self {
@@ -218,6 +227,7 @@ impl AdminRequest {
             )
             | Self::Transaction(TransactionRequest::List { broker, .. }) => Some(*broker),
             Self::Nodes(NodeOperation::Backup(broker, _)) => broker.map(|broker| broker.0.cast_signed()),
+            Self::Nodes(NodeOperation::BackupRead(broker, _)) => Some(broker.0.cast_signed()),
             Self::GroupAdmin(request) => request.broker(),
             Self::Partitions(operation) => partition_admin::broker(operation),
             _ => None,

@@ -1,18 +1,23 @@
 //! Routes and retries admin requests, and the consumer's offset lookups.
 //!
 //! Each call is retried until it gets a final response or the delivery timeout expires. A mutation that may have been
-//! applied never fails with [`Failure::Definite`].
+//! applied never fails with [`Failure::Definite`]. A transfer in flight has no deadline, but its connection is closed if
+//! it stalls.
 
 use std::collections::BTreeMap;
 
 use super::admin::{self, AdminRequest};
 use super::api::{CallId, Config, Effect, Failure, Outcome, Resource, RetriableError};
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
+use super::limits::TRANSFER_RETRY_MAX;
 use super::metadata::{BrokerRotation, Metadata};
 use super::replies::AdminReply;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
+
+/// A request that the brokers refuse for a limit is not repeated this close to its deadline.
+const LAST_ATTEMPT_MARGIN: Duration = Duration::from_secs(1);
 
 /// The recipient of a call's result.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,13 +77,14 @@ impl Calls {
         let is_part = requests.len() > 1;
         for request in requests {
             self.last += 1;
+            let timeout = if request.is_transfer() { self.transfer_timeout() } else { self.timeout };
             let call = Call {
                 owner: owner.clone(),
                 is_part,
                 // If one part fails, another may have been applied.
                 maybe_applied: is_part && request.is_mutation(),
                 request,
-                deadline: now + self.timeout,
+                deadline: now + timeout,
                 not_before: now,
                 in_flight: false,
                 last_error: None,
@@ -86,6 +92,20 @@ impl Calls {
                 coordinator: None,
             };
             self.calls.insert(self.last, call);
+        }
+    }
+
+    fn transfer_timeout(&self) -> Duration {
+        self.timeout.min(TRANSFER_RETRY_MAX)
+    }
+
+    /// Restarts the timeouts of the transfers from a broker that has completed one, because they wait for each other.
+    fn on_transferred(&mut self, now: Instant, broker: Option<Node>) {
+        let deadline = now + self.transfer_timeout();
+        for call in self.calls.values_mut() {
+            if call.request.is_transfer() && call.request.broker() == broker {
+                call.deadline = deadline;
+            }
         }
     }
 
@@ -120,7 +140,7 @@ impl Calls {
 
     /// Fails the calls that have timed out, and those that wait for metadata which the brokers refuse to return.
     fn fail_overdue(&mut self, now: Instant, metadata: &Metadata, done: &mut Vec<(Owner, Result<Outcome, Failure>)>) {
-        let failure = |call: &Call| if now >= call.deadline { Some(call.time_out()) } else { call.refusal(metadata) };
+        let failure = |call: &Call| if call.is_overdue(now) { Some(call.time_out()) } else { call.refusal(metadata) };
         let failed: Vec<_> = self.calls.iter().filter_map(|(number, call)| Some((*number, failure(call)?))).collect();
         for (number, failure) in failed {
             self.finish(number, Err(failure), done);
@@ -148,13 +168,14 @@ impl Calls {
                 },
             };
             let target = call.request.broker().or(call.coordinator);
+            let channel = if call.request.is_transfer() { Channel::Fetch } else { Channel::Main };
             let node = match (&call.request, leader) {
                 (_, Some((node, _))) => Some(node).filter(|node| metadata.reach(now, net, *node, Channel::Main, out)),
                 _ if target.is_some_and(|node| !metadata.knows_broker(node)) => {
                     metadata.mark_stale();
                     None
                 }
-                _ if target.is_some() => target.filter(|node| metadata.reach(now, net, *node, Channel::Main, out)),
+                _ if target.is_some() => target.filter(|node| metadata.reach(now, net, *node, channel, out)),
                 (AdminRequest::Configs { resource: Resource::Broker(id), .. }, None)
                     if metadata.knows_broker(id.0 as Node) =>
                 {
@@ -189,7 +210,7 @@ impl Calls {
             };
             call.in_flight = true;
             call.node = Some(node);
-            net.send(now, (node, Channel::Main), RequestTag::Call(*number), request, out);
+            net.send(now, (node, channel), RequestTag::Call(*number), request, out);
         }
     }
 
@@ -247,11 +268,19 @@ impl Calls {
                 call.maybe_applied |= maybe_applied && call.request.is_mutation();
                 call.last_error = Some((error, message));
                 call.not_before = now + self.retry_backoff;
+                // An attempt that the deadline interrupts would turn a lasting refusal into an unknown outcome.
+                if error == ErrorCode::ThrottlingQuotaExceeded && call.deadline < now + LAST_ATTEMPT_MARGIN {
+                    call.not_before = call.deadline + self.retry_backoff;
+                }
                 call.coordinator = None;
                 metadata.mark_stale();
                 return;
             }
         };
+        if call.request.is_transfer() {
+            let broker = call.request.broker();
+            self.on_transferred(now, broker);
+        }
         self.finish(number, outcome, done);
     }
 
@@ -291,6 +320,10 @@ fn with_coordinator(mut outcome: Outcome, node: Node) -> Outcome {
 }
 
 impl Call {
+    fn is_overdue(&self, now: Instant) -> bool {
+        now >= self.deadline && !(self.in_flight && self.request.is_transfer())
+    }
+
     fn refusal(&self, metadata: &Metadata) -> Option<Failure> {
         let rejection = match (self.request.partition(), self.request.broker().or(self.coordinator)) {
             _ if self.in_flight => None,

@@ -1,5 +1,5 @@
 //! Broker connections. They are opened on demand, start with ApiVersions and an optional SASL login, and are closed
-//! when a response is late or invalid.
+//! when a response is late or invalid. A large response is not late while its bytes arrive.
 //!
 //! Every request that expects a response gets exactly one result, either the response or [`Lost`], in send order per
 //! connection. Invalid bytes from a broker affect only that connection. Reconnects use exponential backoff.
@@ -35,7 +35,7 @@ const API_VERSIONS_VERSION: i16 = 4;
 pub(super) type Node = i32;
 
 /// One of the connections to a broker. Responses arrive in order, so Fetch, group and transaction requests, which can
-/// wait at the broker, have their own connections.
+/// wait at the broker, have their own connections. Transfers use that of Fetch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Channel {
     Main,
@@ -342,6 +342,7 @@ impl Connections {
             self.connections.get_mut(&key)
         {
             stream.reader.feed(bytes);
+            stream.last_received = now;
         }
         if let Err(lost) = self.read(now, key, out) {
             self.close(now, key, lost, out);
@@ -414,6 +415,11 @@ impl Connections {
             .map(|(key, _)| *key)
             .collect();
         for key in late {
+            if let Some(Connection { state: State::Ready { stream, .. }, .. }) = self.connections.get_mut(&key)
+                && stream.extend_transfer(now, self.request_timeout, key.1 == Channel::Fetch)
+            {
+                continue;
+            }
             self.drop_connection(now, key, "the broker did not respond in time", out);
         }
         for connection in self.connections.values_mut() {

@@ -21,13 +21,16 @@ pub(super) fn to_body(operation: &NodeOperation, timeout_ms: i32) -> RequestBody
     let id = |node: &NodeId| i32::try_from(node.0).unwrap_or(-1);
     let unregister = |broker_id, action| UnregisterBrokerRequest { broker_id, action }.into();
     match operation {
-        NodeOperation::Describe | NodeOperation::DescribePause | NodeOperation::Backup(..) => {
+        NodeOperation::Describe
+        | NodeOperation::DescribePause
+        | NodeOperation::Backup(..)
+        | NodeOperation::BackupRead(..) => {
             let mut request = DescribeClusterRequest {
                 include_members: *operation == NodeOperation::Describe,
                 include_pause: *operation == NodeOperation::DescribePause,
                 ..Default::default()
             };
-            if let NodeOperation::Backup(_, message) = operation {
+            if let NodeOperation::Backup(_, message) | NodeOperation::BackupRead(_, message) = operation {
                 request.backup = message.clone();
             }
             request.into()
@@ -68,6 +71,7 @@ pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> Admin
         NodeOperation::Describe
         | NodeOperation::DescribePause
         | NodeOperation::Backup(..)
+        | NodeOperation::BackupRead(..)
         | NodeOperation::TakeOverStore { .. } => "the cluster".to_owned(),
         NodeOperation::Decommission(node)
         | NodeOperation::CancelDecommission(node)
@@ -80,7 +84,7 @@ pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> Admin
 fn described(operation: &NodeOperation, response: &DescribeClusterResponse) -> Outcome {
     match operation {
         NodeOperation::DescribePause => Outcome::Pause { is_paused: response.is_paused },
-        NodeOperation::Backup(..) => Outcome::Backup(response.backup.clone()),
+        NodeOperation::Backup(..) | NodeOperation::BackupRead(..) => Outcome::Backup(response.backup.clone()),
         _ => Outcome::Nodes {
             nodes: response.members.iter().map(describe).collect(),
             wanted_voters: usize::try_from(response.wanted_voters).unwrap_or(0),
@@ -104,5 +108,6 @@ fn describe(member: &DescribeClusterMember) -> NodeDescription {
         store_error: (!member.store_error.is_empty()).then(|| (error_age, member.store_error.clone())),
         unreachable_from: member.unreachable_from.clone(),
         warnings: member.warnings.clone(),
+        memory_shortage: (!member.memory_shortage.is_empty()).then(|| member.memory_shortage.clone()),
     }
 }

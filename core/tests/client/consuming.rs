@@ -176,6 +176,21 @@ fn lost_fetches_are_asked_again() {
 }
 
 #[test]
+fn large_fetch_times_out_only_if_it_stalls() {
+    let timeout = config().request_timeout;
+    for (pause, expected) in [(Duration(timeout.0 / 2), 1), (Duration(timeout.0 * 2), 0)] {
+        let mut world = world(0);
+        world.run(produce("t", 0, &"x".repeat(800_000))).unwrap();
+        world.cut = Box::new(|rest| rest.min(100_000));
+        world.pause = pause;
+        world.run(assign(OffsetSpec::Earliest)).unwrap();
+        let outcome = world.run(Operation::Poll { max_records: 1, max_wait: Duration(timeout.0 * 20) });
+        let Ok(Outcome::Polled { records, .. }) = outcome else { panic!("{outcome:?}") };
+        assert_eq!(records.len(), expected);
+    }
+}
+
+#[test]
 fn one_poll_at_a_time() {
     let mut world = world(0);
     world.run(assign(OffsetSpec::Earliest)).unwrap();

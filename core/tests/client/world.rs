@@ -29,6 +29,8 @@ pub(crate) struct World {
     pub(crate) script: Script,
     /// Cuts what a broker sends: the length of the next piece, for a rest of so many bytes.
     pub(crate) cut: Box<dyn FnMut(usize) -> usize>,
+    /// The time between two such pieces.
+    pub(crate) pause: Duration,
     pub(crate) results: BTreeMap<CallId, Result<Outcome, Failure>>,
     /// In the order of completion.
     pub(crate) completed: Vec<CallId>,
@@ -51,6 +53,7 @@ impl World {
             now: Instant(1_000_000),
             script: Box::new(|_, _, _| Deed::Answer),
             cut: Box::new(|rest| rest),
+            pause: Duration::ZERO,
             results: BTreeMap::new(),
             completed: Vec::new(),
             down: Vec::new(),
@@ -147,9 +150,12 @@ impl World {
     }
 
     fn deliver(&mut self, conn: u64, mut bytes: Bytes) {
+        let mut at = self.now + LATENCY;
         while !bytes.is_empty() {
             let piece = bytes.split_to((self.cut)(bytes.len()).clamp(1, bytes.len()));
-            self.later(Input::Received { conn, bytes: piece });
+            self.sequence += 1;
+            self.inbox.insert((at, self.sequence), Input::Received { conn, bytes: piece });
+            at = at + self.pause;
         }
     }
 

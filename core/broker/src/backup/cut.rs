@@ -70,7 +70,11 @@ pub(super) fn log_manifest(pin: &Pin) -> Result<Manifest, Error> {
 impl Attempt {
     pub(super) fn request(&self, node: Option<NodeId>, step: Step, range: Option<PinnedRange>) -> Op {
         let request = Request { run: self.run.0, attempt: self.number, step: step.into(), range };
-        Op::Broker(node, request.encode_to_vec().into())
+        let message = request.encode_to_vec().into();
+        match node {
+            Some(node) if step == Step::Read => Op::BrokerRead(node, message),
+            _ => Op::Broker(node, message),
+        }
     }
 
     /// Returns the requests for the bytes of a pinned file from `positions`, in pieces of at most `piece` bytes.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::Error;
 use crate::commit_point::CommitPoint;
 use crate::id::{FileId, NodeId};
+use crate::mutants::Mutants;
 use crate::object_store::StoreCommand;
 use crate::time::{Duration, Instant, Now};
 
@@ -92,6 +93,10 @@ pub trait Host {
     fn next(&mut self, deadline: Option<Instant>) -> Next<'_>;
     /// Shows the progress.
     fn report(&mut self, progress: Progress<'_>);
+    /// Returns the planted bugs of a simulated run.
+    fn mutants(&self) -> Mutants {
+        Mutants::NONE
+    }
 }
 
 impl From<Failure> for Error {

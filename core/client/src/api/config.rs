@@ -13,7 +13,8 @@ pub struct Config {
     pub bootstrap: Vec<(String, u16)>,
     /// The `client.id` sent with every request.
     pub client_id: String,
-    /// How long to wait for a response before closing the connection. A fetch may take `fetch_max_wait` longer.
+    /// How long to wait for a response before closing the connection. A fetch may take `fetch_max_wait` longer. After
+    /// the first 64 KiB of a response, this limits only its pauses.
     pub request_timeout: Duration,
     /// The delay before a retry. After connection failures it doubles, up to one second.
     pub retry_backoff: Duration,

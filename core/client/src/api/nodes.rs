@@ -32,6 +32,9 @@ pub enum NodeOperation {
     /// Sends a message of `tidelog backup create` to this broker, or to any.
     #[doc(hidden)]
     Backup(Option<NodeId>, Bytes),
+    /// Sends such a message whose response is large. It has its own connection, and no timeout while bytes arrive there.
+    #[doc(hidden)]
+    BackupRead(NodeId, Bytes),
 }
 
 /// A broker or a separate controller.
@@ -65,6 +68,8 @@ pub struct NodeDescription {
     pub unreachable_from: Vec<i32>,
     /// What an operator should correct, although the node works, such as a wrong clock.
     pub warnings: Vec<String>,
+    /// Set while new producers and groups are refused for lack of memory on the node. It has the next step.
+    pub memory_shortage: Option<String>,
 }
 
 impl NodeDescription {

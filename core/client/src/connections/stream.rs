@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::authenticator::Authenticator;
+use crate::limits::LARGE_RESPONSE_BYTES;
 use tidelog_protocol::kafka::messages::ApiVersionsRequest;
 use tidelog_protocol::kafka::{ApiKey, FrameReader, RequestBody, RequestHeader, encode_request};
 use tidelog_protocol::time::{Duration, Instant};
@@ -51,6 +52,7 @@ pub(super) struct Sent {
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     pub(super) reader: FrameReader,
+    pub(super) last_received: Instant,
     next_correlation_id: i32,
     pub(super) in_flight: VecDeque<Sent>,
     pub(super) session: Session,
@@ -84,6 +86,19 @@ impl Stream {
     pub(super) fn throttle(&mut self, until: Instant, request_timeout: Duration) {
         self.throttled_until = self.throttled_until.max(Some(until));
         self.in_flight.iter_mut().for_each(|sent| sent.deadline = sent.deadline.max(until + request_timeout));
+    }
+
+    /// Postpones the deadlines if bulk data has arrived within the timeout, because a repetition would be as slow.
+    /// Returns whether it has. Such data is a large response, or any response to calls that are transfers.
+    pub(super) fn extend_transfer(&mut self, now: Instant, request_timeout: Duration, has_transfers: bool) -> bool {
+        let is_call = self.in_flight.front().is_some_and(|sent| matches!(sent.tag, RequestTag::Call(_)));
+        let is_bulk = (has_transfers && is_call) || self.reader.buffer().len() > LARGE_RESPONSE_BYTES;
+        let deadline = self.last_received + request_timeout;
+        if !is_bulk || deadline <= now {
+            return false;
+        }
+        self.in_flight.iter_mut().for_each(|sent| sent.deadline = sent.deadline.max(deadline));
+        true
     }
 
     /// Returns whether the session must be renewed now. This needs no timer, because brokers accept a renewal even
