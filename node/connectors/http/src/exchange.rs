@@ -4,7 +4,9 @@ use std::io::Read as _;
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
+use tidelog_connectors_common::status;
 use tidelog_http::http;
+use tidelog_http::progress::Watch;
 use tidelog_sdk::Error;
 
 use crate::request::Request;
@@ -88,6 +90,7 @@ pub(crate) fn send(http: &tidelog_http::Client, request: &Request) -> Result<Res
         body.into_reader().take(limit as u64 + 1).read_to_end(&mut bytes)?;
         Ok(Response::from_parts(head, bytes))
     };
+    let _watch = Watch::start(Box::new(status::restart_call_timeout));
     let response = http.exchange(message, false, read).map_err(Failure::outage)?;
     if response.body().len() > limit {
         let server = request.server();

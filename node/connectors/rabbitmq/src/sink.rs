@@ -145,7 +145,9 @@ impl RabbitSink {
                 (Some(Event::Method(method)), _) => return Ok(method),
                 (Some(Event::Delivery(_)), _) => return Err(self.connection.unexpected()),
                 (None, Some(alarm)) => progress(format!("{} blocks publishers: {alarm}", duplex.server())),
-                (None, None) if start.elapsed() < timeout => progress(format!("waiting for {}", duplex.server())),
+                (None, None) if duplex.stalled_for(start) < timeout => {
+                    progress(format!("waiting for {}", duplex.server()))
+                }
                 (None, None) => return Err(duplex.outage(format_args!("no publisher confirm within {timeout:?}"))),
             }
             self.shows_progress = true;

@@ -121,14 +121,33 @@ impl<E: Send + 'static> Duplex<E> {
         let _ = self.commands.send(Command::Write(bytes.into()));
     }
 
-    /// Waits until the operating system has taken all queued bytes.
+    /// Returns the time since `start` or since a large write has last advanced, whichever is later. The server cannot
+    /// respond to what it has not received yet.
+    pub fn stalled_for(&self, start: Instant) -> Duration {
+        self.socket.stalled_for(start)
+    }
+
+    /// Calls `wait` with the time that is left, until it has a result or the connection has stalled for `timeout`.
+    fn wait_for<T>(&self, timeout: Duration, wait: impl Fn(Duration) -> Result<Option<T>>) -> Result<Option<T>> {
+        let start = Instant::now();
+        loop {
+            let result = wait(timeout.saturating_sub(self.stalled_for(start)))?;
+            if result.is_some() || self.stalled_for(start) >= timeout {
+                return Ok(result);
+            }
+            crate::status::restart_call_timeout();
+        }
+    }
+
+    /// Waits until the operating system has taken all queued bytes, and fails if that stalls for the timeout.
     pub fn wait_until_written(&self, timeout: Duration) -> Result<()> {
         let (notify, written) = mpsc::channel();
         let _ = self.commands.send(Command::Notify(notify));
-        written.recv_timeout(timeout).map_err(|error| match error {
-            RecvTimeoutError::Timeout => self.outage(format_args!("a write took more than {timeout:?}")),
-            RecvTimeoutError::Disconnected => self.outage("the connection was lost"),
-        })
+        let result = self.wait_for(timeout, |left| match written.recv_timeout(left) {
+            Err(RecvTimeoutError::Disconnected) => Err(self.outage("the connection was lost")),
+            result => Ok(result.ok()),
+        })?;
+        result.ok_or_else(|| self.outage(format_args!("a write has stalled for {timeout:?}")))
     }
 
     /// Returns the next event, or `None` after the timeout. Fails if the connection has ended and no event is left.
@@ -136,9 +155,10 @@ impl<E: Send + 'static> Duplex<E> {
         self.inbox.pop(timeout).map_err(|error| error.context(&self.server))
     }
 
-    /// Returns the next event, and fails after the timeout.
+    /// Returns the next event, and fails if the connection stalls for the timeout.
     pub fn response(&self, timeout: Duration) -> Result<E> {
-        self.receive(timeout)?.ok_or_else(|| self.outage(format_args!("no response within {timeout:?}")))
+        let event = self.wait_for(timeout, |left| self.receive(left))?;
+        event.ok_or_else(|| self.outage(format_args!("no response within {timeout:?}")))
     }
 
     /// Returns a retriable error that names the server.

@@ -42,6 +42,8 @@ pub(super) struct Socket {
     /// Never locked during a wait for the network.
     tls: Option<Mutex<ClientConnection>>,
     pub(super) read_timeout: Mutex<Duration>,
+    /// When a large write has last advanced. Small ones prove nothing, because the buffer takes them for a long time.
+    last_progress: Mutex<Instant>,
 }
 
 impl Socket {
@@ -59,23 +61,33 @@ impl Socket {
         tcp.set_read_timeout(Some(READ_TICK))?;
         // A server may stop reading for as long as it sends keep-alives. The read timeout ends a write to a dead one.
         tcp.set_write_timeout(None)?;
-        Ok(Self { tcp, tls, read_timeout: Mutex::new(timeout) })
+        Ok(Self { tcp, tls, read_timeout: Mutex::new(timeout), last_progress: Mutex::new(Instant::now()) })
     }
 
     pub(super) fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
-        let Some(tls) = &self.tls else { return (&self.tcp).write_all(bytes) };
-        let mut encrypted = Vec::new();
-        for chunk in bytes.chunks(TLS_RECORD_BYTES) {
-            let mut session = lock(tls);
-            session.writer().write_all(chunk)?;
-            while session.wants_write() {
-                session.write_tls(&mut encrypted)?;
+        for piece in bytes.chunks(TLS_RECORD_BYTES) {
+            self.write_piece(piece)?;
+            if piece.len() == TLS_RECORD_BYTES {
+                *lock(&self.last_progress) = Instant::now();
             }
-            drop(session);
-            (&self.tcp).write_all(&encrypted)?;
-            encrypted.clear();
         }
         Ok(())
+    }
+
+    fn write_piece(&self, piece: &[u8]) -> io::Result<()> {
+        let Some(tls) = &self.tls else { return (&self.tcp).write_all(piece) };
+        let mut encrypted = Vec::new();
+        let mut session = lock(tls);
+        session.writer().write_all(piece)?;
+        while session.wants_write() {
+            session.write_tls(&mut encrypted)?;
+        }
+        drop(session);
+        (&self.tcp).write_all(&encrypted)
+    }
+
+    pub(super) fn stalled_for(&self, start: Instant) -> Duration {
+        start.max(*lock(&self.last_progress)).elapsed()
     }
 
     fn wait_until_readable(&self) -> io::Result<()> {
@@ -86,7 +98,7 @@ impl Socket {
                 result => return result.map(drop),
             }
             let timeout = *lock(&self.read_timeout);
-            if start.elapsed() >= timeout {
+            if self.stalled_for(start) >= timeout {
                 return Err(io::Error::other(format!("the server has sent nothing for {timeout:?}")));
             }
         }
@@ -119,6 +131,7 @@ fn connect_tcp(endpoint: &Endpoint, timeout: Duration) -> io::Result<TcpStream> 
     }
     let tcp = result?;
     tcp.set_nodelay(true)?;
+    tidelog_http::limit_unsent_bytes(&tcp);
     tcp.set_read_timeout(Some(timeout))?;
     tcp.set_write_timeout(Some(timeout))?;
     Ok(tcp)

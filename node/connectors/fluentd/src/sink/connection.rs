@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
-use tidelog_connectors_common::tls;
+use tidelog_connectors_common::{status, tls};
+use tidelog_http::progress::{self, Watch};
 use tidelog_sdk::{Error, Result};
 use tidelog_spi::json::base64;
 
@@ -16,6 +17,8 @@ use crate::handshake::{self, CONTROL_BYTES_MAX, Helo, Security};
 use crate::msgpack::Reader;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A write reports its progress after so many bytes.
+const PIECE_BYTES: usize = 64 * 1024;
 
 trait Stream: Read + Write {}
 impl<S: Read + Write> Stream for S {}
@@ -74,7 +77,12 @@ impl Connection {
 
     fn write(&mut self, message: &[u8]) -> Result<()> {
         let stream = self.stream.get_mut();
-        stream.write_all(message).and_then(|()| stream.flush()).map_err(classify)
+        let _watch = Watch::start(Box::new(status::restart_call_timeout));
+        for piece in message.chunks(PIECE_BYTES) {
+            stream.write_all(piece).map_err(classify)?;
+            progress::report();
+        }
+        stream.flush().map_err(classify)
     }
 
     fn read(&mut self) -> Result<Vec<u8>> {
@@ -99,6 +107,7 @@ fn connect(address: &Address, timeout: Duration) -> io::Result<TcpStream> {
     }
     let socket = result?;
     socket.set_nodelay(true)?;
+    tidelog_http::limit_unsent_bytes(&socket);
     socket.set_read_timeout(Some(timeout))?;
     socket.set_write_timeout(Some(timeout))?;
     Ok(socket)

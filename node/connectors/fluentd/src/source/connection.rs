@@ -16,9 +16,11 @@ use crate::handshake::{self, CONTROL_BYTES_MAX, Helo, Security};
 
 /// How long a peer may take for a handshake or to accept a response.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a peer may take to send the rest of a message. An idle connection has no timeout, because a sender without
+/// How long a peer may pause within a message. An idle connection has no timeout, because a sender without
 /// acknowledgements loses the first message that it writes to a closed one.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The part of that timeout that each byte restores. An incomplete message holds memory, so a trickle counts as a pause.
+const TIME_PER_BYTE: Duration = Duration::from_millis(1);
 /// The most messages of one connection that wait to be polled or acknowledged.
 const IN_FLIGHT_MAX: usize = 4096;
 /// The memory that a queued message needs in addition to its bytes.
@@ -136,6 +138,7 @@ async fn read_message(input: &mut Input, limit: usize, budget: Option<&Budget>) 
             return Err(io::Error::new(ErrorKind::UnexpectedEof, "the connection ended inside a message"));
         }
         let used = framer.advance(available).map_err(io::Error::other)?;
+        time_left = MESSAGE_TIMEOUT.min(time_left + TIME_PER_BYTE * used as u32);
         if let Some(budget) = budget {
             let bytes = used + if message.is_empty() { MESSAGE_OVERHEAD_BYTES } else { 0 };
             budget.grow(&mut memory, bytes as u32).await.map_err(io::Error::other)?;

@@ -78,7 +78,7 @@ impl ConnectionKeys {
             string(self.user, "The user for Basic authentication."),
             password(self.password, "The password for Basic authentication."),
             long(self.connect_timeout, 30_000, "The connection timeout in milliseconds."),
-            long(self.response_timeout, 30_000, "The timeout in milliseconds for a response's headers, and its body."),
+            long(self.response_timeout, 30_000, "The most milliseconds that a response may take to begin, or pause."),
             string(self.proxy_host, "The HTTP proxy, instead of the one in the worker's environment."),
             long(self.proxy_port, 3128, "The port of the proxy."),
             string(self.proxy_user, "The user for the proxy."),

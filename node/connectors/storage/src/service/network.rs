@@ -76,7 +76,7 @@ impl Network {
         let host = endpoint.and_then(Url::host_str).map(str::to_owned);
         let proxies = self.proxies.unwrap_or_else(Proxies::from_env);
         let client = Client::new(proxies, &tls::client(&self.tls)?.into(), CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
-        // One call of a connector may need thousands of requests.
+        // One call of a connector may need thousands of requests, or a long one.
         Ok(Transport::new(client, host, OBJECT_BYTES_MAX, status::restart_call_timeout))
     }
 }

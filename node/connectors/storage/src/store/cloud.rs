@@ -5,6 +5,7 @@ use object_store::path::{Path, PathPart};
 use object_store::{Error as StoreError, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions};
 use tidelog_sdk::{Error, Result};
 use tidelog_store::azure_delete::AzureDelete;
+use tidelog_store::download::download;
 use tidelog_store::listing;
 use tidelog_store::transport::xml_text;
 use tokio::runtime::Runtime;
@@ -116,8 +117,8 @@ impl Store for Cloud {
 
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
         let path = path(name)?;
-        match self.runtime.block_on(async { self.client.get(&path).await?.bytes().await }) {
-            Ok(content) => Ok(Some(content)),
+        match self.runtime.block_on(download(&*self.client, &path, None)) {
+            Ok((content, _)) => Ok(Some(content)),
             Err(error) if is_absent(&error) => Ok(None),
             Err(error) => Err(self.error("read", name, &error)),
         }
