@@ -168,6 +168,8 @@ pub struct Settings {
     /// Each fetch gets its first batch even beyond `fetch_bytes`. Once they exceed it by this many bytes, further fetches
     /// wait in the [queue](crate::input_queue).
     pub first_batches_bytes: u64,
+    /// The most partitions in all cached fetch sessions, and again in all fetches that wait without a session.
+    pub fetch_partitions_max: usize,
     /// The memory budget in bytes for the other large responses, such as a list of all topics. A response counts from
     /// when its request starts until it has been sent. Further such requests wait in the [queue](crate::input_queue).
     pub listing_bytes: u64,
@@ -409,6 +411,7 @@ impl Settings {
             tail_bytes: 64 * 1024 * 1024,
             fetch_bytes: crate::limits::FETCH_BYTES_MAX,
             first_batches_bytes: u64::MAX,
+            fetch_partitions_max: 500_000,
             listing_bytes: u64::MAX,
             state_bytes: u64::MAX,
             window_bytes: 64 * 1024 * 1024,

@@ -31,6 +31,18 @@ fn join_with_consumer_protocol(fixture: &mut GroupFixture, group: &str) -> Error
 }
 
 #[test]
+fn member_counts_while_it_waits_to_join() {
+    const METADATA_BYTES: usize = 100_000;
+    let mut fixture = GroupFixture::alone();
+    fixture.member(join("g"));
+    let before = used_bytes(&mut fixture);
+    let mut request = join("g");
+    request.protocols[0].metadata = vec![0; METADATA_BYTES].into();
+    fixture.send(3, request);
+    assert!(used_bytes(&mut fixture) >= before + METADATA_BYTES as u64);
+}
+
+#[test]
 fn new_groups_are_refused_before_new_members_and_offsets() {
     let mut fixture = GroupFixture::alone();
     for group in 0..30 {

@@ -136,6 +136,25 @@ fn empty_incremental_fetch_waits_for_any_partition_of_its_session() {
 }
 
 #[test]
+fn large_fetch_without_a_session_drops_its_partitions_if_too_many_wait() {
+    let mut client = Client::new(1, 101, |settings| settings.fetch_partitions_max = 150);
+    let partition = |partition| FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() };
+    let partitions = (0..101).map(partition).collect();
+    let topics = vec![FetchTopic { topic: "t".into(), topic_id: TopicId::ZERO, partitions }];
+    let request = FetchRequest { min_bytes: 1, max_wait_ms: 60_000, topics, ..Default::default() };
+    let first = client.cluster.open(client.node, 100);
+    client.cluster.send(client.node, first, BY_NAME, &request.clone().into());
+    client.send(BY_NAME, request);
+    client.cluster.pass(ms(499));
+    client.waits();
+    client.cluster.pass(ms(1));
+    assert_eq!(listed(&body_of!(Fetch, client.answer())), []);
+    client.write(T1, batch(None, &["value"], 1));
+    let response = body_of!(Fetch, client.cluster.take_response(first).expect("the first fetch has kept watching"));
+    assert_eq!(listed(&response)[1], (1, FINE, 1, 1));
+}
+
+#[test]
 fn pipelined_fetches_change_their_session_in_order() {
     let mut consumer = Consumer::following(BY_ID);
     consumer.client.send(BY_ID, FetchRequest { max_wait_ms: 500, ..consumer.request(&[]) });

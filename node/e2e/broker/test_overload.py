@@ -119,6 +119,27 @@ def test_slow_uploads_do_not_stop_a_large_record(node: Broker) -> None:
     await_release(node)
 
 
+def test_requests_behind_waiting_fetches_hold_no_memory(node: Broker) -> None:
+    create_topics(node, "empty")
+    writer = Writer(node, "beside-fetches")
+    topics = [{"Topic": "empty", "Partitions": [{"PartitionMaxBytes": 1000}]}]
+    fetch = encode_request("Fetch", 4, {"MaxWaitMs": 300_000, "MinBytes": 1, "Topics": topics})
+    produce = encode_request("Produce", 3, produce_request("beside-fetches", batch(value=os.urandom(60_000))))
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(Connection(node.port)) for _ in range(300)]
+        for client in clients:
+            client.write_frame(fetch)
+            client.write_frame(produce)
+        writer.send(os.urandom(900_000))
+        assert writer.is_acknowledged(TIMEOUT)
+        await_release(node)
+        node.produce("empty", [b"ends the fetches"])
+        for client in clients:
+            client.read_frame()
+            (topic,) = decode_response("Produce", 3, bytes(client.read_frame()))["Responses"]
+            assert topic["PartitionResponses"][0]["ErrorCode"] == 0
+
+
 def test_producer_overtakes_a_burst_of_listings_that_all_arrive_complete(node: Broker) -> None:
     writer = Writer(node, "overtaking")
     names = [f"listed-{number}" for number in range(700)]

@@ -17,6 +17,12 @@ const REPLICATION_PARTS: u64 = 5;
 const CACHE_PARTS: u64 = 4;
 /// The most memory that compaction needs for a key.
 const COMPACTION_KEY_BYTES: u64 = 72;
+/// The memory of a partition in a fetch session.
+const SESSION_PARTITION_BYTES: u64 = 400;
+/// The cached fetch sessions may take one such part of the budget, and the fetches that wait without a session another.
+const SESSION_PARTS: u64 = 16;
+/// The number of threads that encode large responses at once. A thread for each would starve the driver.
+const ENCODING_THREADS: usize = 2;
 
 /// Lowers the limits of a broker to its shares of the budget.
 pub(crate) fn fit_settings(settings: &mut Settings, budget: MemoryBudget) {
@@ -26,6 +32,8 @@ pub(crate) fn fit_settings(settings: &mut Settings, budget: MemoryBudget) {
     settings.tail_bytes = settings.tail_bytes.min(cache_bytes(budget));
     settings.first_batches_bytes = budget.share(Share::Fetch) / 5;
     settings.fetch_bytes = settings.fetch_bytes.min(budget.share(Share::Fetch) - settings.first_batches_bytes);
+    let partitions = budget.bytes() / SESSION_PARTS / SESSION_PARTITION_BYTES;
+    settings.fetch_partitions_max = settings.fetch_partitions_max.min(partitions as usize);
     settings.listing_bytes = budget.share(Share::Listings);
     settings.state_bytes = settings.state_bytes.min(budget.share(Share::State));
     let keys = budget.share(Share::Decompression) / COMPACTION_KEY_BYTES;
@@ -45,10 +53,12 @@ pub(crate) fn outboxes_bytes(budget: MemoryBudget) -> u64 {
 /// Memory that returns to its [`MemoryPool`] when this is dropped.
 pub(crate) type Reservation = OwnedSemaphorePermit;
 
-/// A limit on memory, for which tasks wait in the order of their arrival.
+/// A limit on memory, for which tasks wait in the order of their arrival. A quarter of it is only for small work, which
+/// thus never waits for large work.
 #[derive(Debug)]
 pub(crate) struct MemoryPool {
-    permits: Arc<Semaphore>,
+    for_all: Arc<Semaphore>,
+    for_small: Arc<Semaphore>,
     limit: usize,
     waiters: AtomicUsize,
 }
@@ -56,13 +66,24 @@ pub(crate) struct MemoryPool {
 impl MemoryPool {
     pub(crate) fn new(bytes: u64) -> Self {
         let limit = bytes as usize / PERMIT_BYTES;
-        Self { permits: Arc::new(Semaphore::new(limit)), limit, waiters: AtomicUsize::new(0) }
+        Self {
+            for_all: Arc::new(Semaphore::new(limit - limit / 4)),
+            for_small: Arc::new(Semaphore::new(limit / 4)),
+            limit,
+            waiters: AtomicUsize::new(0),
+        }
     }
 
     /// Reserves memory if it is free. Work that is too large for the pool takes three quarters of it, so it can always
     /// start, but not beside another of its kind.
     pub(crate) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        Arc::clone(&self.permits).try_acquire_many_owned(self.permits_for(bytes)).ok()
+        let permits = self.permits_for(bytes);
+        if self.is_small(permits)
+            && let Ok(reservation) = Arc::clone(&self.for_small).try_acquire_many_owned(permits)
+        {
+            return Some(reservation);
+        }
+        Arc::clone(&self.for_all).try_acquire_many_owned(permits).ok()
     }
 
     /// Like [`Self::try_reserve`], but waits for the memory. Cancel safe.
@@ -72,12 +93,21 @@ impl MemoryPool {
         }
         self.waiters.fetch_add(1, Ordering::Relaxed);
         let _waiter = Waiter(&self.waiters);
-        let permit = Arc::clone(&self.permits).acquire_many_owned(self.permits_for(bytes)).await;
+        let permits = self.permits_for(bytes);
+        let permit = tokio::select! {
+            biased;
+            permit = Arc::clone(&self.for_small).acquire_many_owned(permits), if self.is_small(permits) => permit,
+            permit = Arc::clone(&self.for_all).acquire_many_owned(permits) => permit,
+        };
         permit.expect("the semaphore is never closed")
     }
 
     fn permits_for(&self, bytes: usize) -> u32 {
-        (bytes / PERMIT_BYTES + 1).min(self.limit / 4 * 3) as u32
+        (bytes / PERMIT_BYTES + 1).min(self.limit - self.limit / 4) as u32
+    }
+
+    fn is_small(&self, permits: u32) -> bool {
+        permits as usize <= self.limit / 8
     }
 
     pub(crate) fn limit_bytes(&self) -> usize {
@@ -85,7 +115,7 @@ impl MemoryPool {
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
-        ((self.limit - self.permits.available_permits()) * PERMIT_BYTES) as u64
+        ((self.limit - self.for_all.available_permits() - self.for_small.available_permits()) * PERMIT_BYTES) as u64
     }
 
     /// Whether any task waits for this pool.
@@ -116,6 +146,8 @@ pub(crate) struct NetworkMemory {
     pub(crate) large_decompression: MemoryPool,
     /// For the envelopes that wait for the driver.
     pub(crate) envelopes: MemoryPool,
+    /// Connections take turns to encode the pieces of large responses.
+    pub(crate) encoding_threads: Semaphore,
     /// The bytes of the envelopes that wait to be sent.
     pub(crate) outboxes_used: Arc<AtomicUsize>,
     /// Whether the broker has no memory for further Fetch responses or listings.
@@ -133,6 +165,7 @@ impl NetworkMemory {
             decompression: MemoryPool::new(limit(Share::Decompression)),
             large_decompression: MemoryPool::new(DECOMPRESSED_BYTES_MAX as u64),
             envelopes: MemoryPool::new(limit(Share::Replication) / REPLICATION_PARTS),
+            encoding_threads: Semaphore::new(ENCODING_THREADS),
             outboxes_used: Arc::default(),
             lacks_response_memory: AtomicBool::new(false),
         }
@@ -148,5 +181,25 @@ impl NetworkMemory {
 impl Default for NetworkMemory {
     fn default() -> Self {
         Self::new(&|share| MemoryBudget::of_process().share(share))
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn small_work_passes_large_work_that_waits() {
+        const BYTES: usize = 1024 * 1024;
+        let pool = MemoryPool::new(BYTES as u64);
+        let first = pool.reserve(BYTES).await;
+        let pass = async {
+            assert!(pool.is_contended());
+            assert!(pool.try_reserve(BYTES / 10).is_some());
+            drop(first);
+        };
+        let (second, ()) = tokio::join!(biased; pool.reserve(BYTES), pass);
+        drop(second);
+        assert_eq!(pool.used_bytes(), 0);
     }
 }

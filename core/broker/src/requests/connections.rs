@@ -278,6 +278,10 @@ impl Connections {
         }
     }
 
+    pub(crate) fn holds_responses(&self, conn: ConnId) -> bool {
+        self.open.get(&conn).is_some_and(|connection| connection.in_flight.iter().any(|it| it.is_held))
+    }
+
     pub(super) fn send_held_responses(&mut self, conn: ConnId, out: &mut Effects) {
         if let Some(connection) = self.open.get_mut(&conn) {
             connection.in_flight.iter_mut().for_each(|in_flight| in_flight.is_held = false);

@@ -44,6 +44,8 @@ use sessions::{FetchSessionMetrics, Session, Sessions};
 
 /// About the memory that a partition takes in a response, without its records.
 const LISTED_PARTITION_BYTES: u64 = 128;
+/// The longest wait of a fetch that has had to drop its partitions, and so notices no new records.
+const BLIND_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A pending request. Its partitions are in the session of its connection.
 #[derive(Debug)]
@@ -67,6 +69,9 @@ struct Fetch {
 
 impl Fetch {
     fn waits(&self, key: Key, session: &Session) -> Vec<Wait> {
+        if session.parts.is_empty() {
+            return vec![Wait::Image];
+        }
         let holds_back_records = session.due_parts().any(|part| part.download_due.is_some())
             && session.due_parts().any(|part| part.bytes() > 0);
         let wait = |(slot, part): (usize, &Part)| {
@@ -321,9 +326,17 @@ impl Fetches {
         }
         fetch.round.end(fetch.max_bytes, self.sessions.of_mut(conn));
         self.memory.set(conn, fetch.round.taken);
-        let Some(until) = fetch.wait_until(cx, self.sessions.of(conn)) else { return self.finish(cx, key) };
+        let Some(mut until) = fetch.wait_until(cx, self.sessions.of(conn)) else { return self.finish(cx, key) };
         if fetch.advanced {
             return self.begin_round(cx, key);
+        }
+        if !self.sessions.has_room_to_wait(conn, cx.config.settings.fetch_partitions_max) {
+            if self.sessions.of(conn).due_parts().any(|part| part.bytes() > 0) {
+                return self.finish(cx, key);
+            }
+            // An empty response now would only bring the same request back at once.
+            self.sessions.drop_partitions(conn);
+            until = until.min(cx.now.mono + BLIND_WAIT_MAX);
         }
         fetch.waiting = true;
         self.sessions.watch(conn);

@@ -751,9 +751,9 @@ impl Requests {
         self.handlers.groups.stats(view)
     }
 
-    /// The number of groups that this broker has loaded as their coordinator.
-    pub(crate) fn loaded_groups(&self) -> usize {
-        groups::loaded(&self.handlers.groups)
+    /// The memory that the group coordinator holds in addition to the stored groups, in bytes.
+    pub(crate) fn coordinator_bytes(&self) -> usize {
+        groups::unstored_bytes(&self.handlers.groups)
     }
 
     /// Statistics on the transactions that this broker coordinates.

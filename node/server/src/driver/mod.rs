@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidelog_broker::broker::{Broker, MetricsScan, Status, full_shares, origin};
+use tidelog_broker::broker::{Broker, MetricsScan, Status, full_shares, is_held_by_quota, origin};
 use tidelog_broker::effect::{Effect, Effects, Input, PreparedInput};
 use tidelog_broker::event::Event;
 use tidelog_broker::halt::Halt;
@@ -463,6 +463,9 @@ impl Driver {
             Effect::Mute { conn } => {
                 if let Some(link) = self.links.get(&conn) {
                     link.mute(true);
+                    if self.machine.broker().is_some_and(|broker| is_held_by_quota(broker, conn)) {
+                        link.hold();
+                    }
                 }
             }
             Effect::Unmute { conn } => {

@@ -23,6 +23,8 @@ pub(crate) enum Outgoing {
     Resume { last: RequestId, count: usize },
     /// Notifies the broker once all earlier responses have been sent.
     Flush,
+    /// Frees the memory of the requests that have no response yet.
+    Release,
     /// Closes the connection.
     Close,
 }
@@ -107,7 +109,16 @@ impl Link {
     /// Stops or resumes reading.
     pub(crate) fn mute(&self, muted: bool) {
         self.gate.muted.store(muted, Ordering::Release);
+        self.gate.held.store(false, Ordering::Release);
         self.gate.changed.notify_one();
+    }
+
+    /// Notes that a quota holds back the responses until the connection is unmuted. Its requests keep no shared memory
+    /// for that long.
+    pub(crate) fn hold(&self) {
+        self.gate.held.store(true, Ordering::Release);
+        // Fails if the connection is closing, which frees the memory too.
+        let _ = self.queue.send(Outgoing::Release);
     }
 }
 
@@ -116,6 +127,8 @@ impl Link {
 pub(crate) struct Gate {
     /// Whether the broker has muted the connection.
     muted: AtomicBool,
+    /// Whether a quota holds back its responses.
+    held: AtomicBool,
     /// The number of requests in the driver's queue.
     queued: AtomicUsize,
     /// The number of responses not yet written to the socket.
@@ -135,6 +148,17 @@ impl Gate {
         {
             self.changed.notified().await;
         }
+    }
+
+    /// Waits until the response to `id` has been sent. It must be one that [`Link::respond_directly`] never gets.
+    pub(crate) async fn responded_to(&self, id: RequestId) {
+        while !self.is_idle(id) {
+            self.changed.notified().await;
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.held.load(Ordering::Acquire)
     }
 
     /// Counts a request. Call this before the request is passed to the driver.

@@ -13,7 +13,7 @@ use std::time::Instant;
 use bytes::{Bytes, BytesMut};
 use tidelog_broker::effect::Input;
 use tidelog_protocol::id::RequestId;
-use tidelog_protocol::kafka::{FrameReader, FrameTooLarge, Malformed};
+use tidelog_protocol::kafka::{ApiKey, FrameReader, FrameTooLarge, Malformed};
 use tidelog_protocol::limits::REQUEST_BYTES_MAX;
 use tidelog_sasl::{Outcome, Reply};
 use tokio::io::AsyncReadExt;
@@ -118,6 +118,8 @@ impl Reader<'_> {
 
     async fn read(mut self, mut frames: FrameReader) -> Result<std::convert::Infallible, CloseReason> {
         let mut last = RequestId(0);
+        // The last request that waits for other clients.
+        let mut last_waiting = RequestId(0);
         // The size of the last frame.
         let mut frame_bytes = 0;
         let mut is_small_producer = false;
@@ -128,7 +130,10 @@ impl Reader<'_> {
         loop {
             while let Some(frame) = frames.next_frame().map_err(CloseReason::Frame)?.or_else(|| upload.frame.take()) {
                 let arrived = Instant::now();
-                self.gate.open().await;
+                // A quota can mute the connection for minutes, during which an upload would keep its memory.
+                if !upload.holds_memory() {
+                    self.gate.open().await;
+                }
                 last = RequestId(last.0 + 1);
                 let (frame, is_last) = match &mut self.authenticator {
                     Some(authenticator) if !authenticator.admits(&frame) => {
@@ -138,13 +143,19 @@ impl Reader<'_> {
                 };
                 frame_bytes = frame.len();
                 is_small_producer = is_produce(&frame) && frame_bytes <= READ_BYTES_MIN;
+                let waits = waits_for_others(&frame);
                 let is_free = frame_bytes <= FREE_REQUEST_BYTES && self.gate.in_flight(last) <= FREE_REQUESTS;
+                if waits {
+                    last_waiting = last;
+                } else if !is_free {
+                    self.gate.responded_to(last_waiting).await;
+                }
                 let mut reservation = if is_free { None } else { Some(reserve(self.memory, &frame).await) };
                 upload = Upload::default();
                 let (input, raw_frame) =
                     decoder.decode(last, frame, self.memory).await.map_err(CloseReason::Request)?;
                 let Input::Request { request, .. } = input.input() else { unreachable!("a request was decoded") };
-                self.arrivals.received(last, request, arrived, &mut reservation);
+                self.arrivals.received(last, request, arrived, waits || self.gate.is_held(), &mut reservation);
                 self.gate.request_queued();
                 if !self.session.request(input, raw_frame, frame_bytes, reservation) {
                     return Err(CloseReason::DriverStopped);
@@ -160,17 +171,12 @@ impl Reader<'_> {
             }
             let missing = bytes_missing(frames.buffer());
             if missing > FRAME_BYTES_FREE {
+                self.gate.responded_to(last_waiting).await;
                 let received = upload::receive(self.socket, frames.buffer(), missing, self.memory, self.pool);
                 upload = Box::pin(received).await.map_err(CloseReason::of_upload)?;
                 continue;
             }
-            let read = async {
-                if is_small_producer && is_used_up(frames.buffer()) {
-                    read_shared(self.socket, frames.buffer()).await
-                } else {
-                    self.socket.read_buf(with_space(frames.buffer(), missing, frame_bytes)).await
-                }
-            };
+            let read = read_more(self.socket, frames.buffer(), missing, frame_bytes, is_small_producer);
             timer.as_mut().reset(tokio::time::Instant::now() + CONNECTION_IDLE_MAX);
             tokio::select! {
                 biased;
@@ -183,6 +189,13 @@ impl Reader<'_> {
             }
         }
     }
+}
+
+/// Whether a request can wait for other clients for minutes. Their requests need shared memory, so it holds none
+/// meanwhile, and a later request of its connection gets none before its response.
+fn waits_for_others(frame: &[u8]) -> bool {
+    let apis = [ApiKey::Fetch, ApiKey::ShareFetch, ApiKey::JoinGroup, ApiKey::SyncGroup];
+    apis.iter().any(|api| frame.starts_with(&api.code().to_be_bytes()))
 }
 
 /// Waits for the memory of a request.
@@ -207,6 +220,21 @@ fn queue_reply(
     let response = Box::new(response);
     let sent = queue.upgrade().and_then(|queue| queue.send(Outgoing::Replace { id, response, close }).ok());
     sent.map(|()| (placeholder, close)).ok_or(CloseReason::DriverStopped)
+}
+
+/// Reads the `missing` bytes of a small frame, or the start of the next frame.
+async fn read_more(
+    socket: &mut ReadHalf,
+    buffer: &mut BytesMut,
+    missing: usize,
+    last_frame_bytes: usize,
+    is_small_producer: bool,
+) -> io::Result<usize> {
+    if is_small_producer && is_used_up(buffer) {
+        read_shared(socket, buffer).await
+    } else {
+        socket.read_buf(with_space(buffer, missing, last_frame_bytes)).await
+    }
 }
 
 fn is_used_up(buffer: &BytesMut) -> bool {

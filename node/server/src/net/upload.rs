@@ -19,7 +19,13 @@ use crate::memory::{NetworkMemory, Reservation};
 pub(super) struct Upload {
     /// The frame, unless it is in the connection's buffer.
     pub(super) frame: Option<Bytes>,
-    _reserved: Vec<Reservation>,
+    reserved: Vec<Reservation>,
+}
+
+impl Upload {
+    pub(super) fn holds_memory(&self) -> bool {
+        !self.reserved.is_empty()
+    }
 }
 
 /// Reads the `missing` bytes of the frame that starts in `buffer`.
@@ -59,7 +65,7 @@ pub(super) async fn receive(
         received += count;
         missing = missing.saturating_sub(count);
     }
-    Ok(Upload { frame: LargeFrame::take_complete(&mut large), _reserved: reserved })
+    Ok(Upload { frame: LargeFrame::take_complete(&mut large), reserved })
 }
 
 /// Reserves as much as has been `received` or all that is `missing`, whichever is free first. Returns the size too.

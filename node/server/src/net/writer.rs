@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tidelog_protocol::id::RequestId;
 use tidelog_protocol::kafka::{Response, ResponseStream};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, mpsc};
+use tokio::sync::{Mutex, OwnedMutexGuard, mpsc};
 use tokio::time::timeout;
 
 use super::Pending;
@@ -26,9 +26,6 @@ use crate::memory::NetworkMemory;
 
 /// After a response up to this size, its buffer is kept for the next one.
 const SMALL_RESPONSE_BYTES: usize = 256;
-
-/// Connections take turns to encode the pieces of large responses. A thread for each would starve the driver.
-static ENCODING_THREADS: Semaphore = Semaphore::const_new(2);
 
 /// The sending side of a socket. The writer task holds its lock while it works, and the driver may use it in between.
 pub(super) struct Output {
@@ -139,7 +136,7 @@ async fn push_large(
     let mut pace = Pace::new(&memory, CONNECTION_STALLED_MAX);
     let mut stream = ResponseStream::new(response, WRITE_BYTES);
     loop {
-        let turn = ENCODING_THREADS.acquire().await.expect("the semaphore is never closed");
+        let turn = memory.encoding_threads.acquire().await.expect("the semaphore is never closed");
         let encode = move || {
             let rest = stream.advance(&mut |piece| output.pending.push(piece));
             (output, rest)
@@ -182,6 +179,7 @@ pub(super) async fn run(
                 }
                 Outgoing::Resume { last, count } => sent = Some((last, count)),
                 Outgoing::Flush => flushes += 1,
+                Outgoing::Release => output.completions.release(),
                 Outgoing::Replace { id, response, close } => {
                     replacements.insert(id, (response, close));
                 }

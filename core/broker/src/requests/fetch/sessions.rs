@@ -25,8 +25,8 @@ use crate::time::{Duration, Instant};
 const BY_ID_FROM: i16 = 13;
 /// The session id of a fetch without a session.
 const NO_ID: i32 = 0;
-/// The most partitions in all cached sessions. Each takes about 400 bytes.
-const PARTITIONS_MAX: usize = 500_000;
+/// A fetch with up to this many partitions can always wait for records. Each takes about 400 bytes.
+const SMALL_FETCH_PARTITIONS: usize = 100;
 /// A longer name belongs to no topic, and is not cached.
 const NAME_BYTES_MAX: usize = 249;
 /// How long a session must be unused before a new one may evict it, as in Kafka.
@@ -258,6 +258,8 @@ pub(super) struct Sessions {
     cached: usize,
     /// The number of slots in those sessions.
     cached_slots: usize,
+    /// The number of slots in the other sessions.
+    uncached_slots: usize,
     evictions: u64,
     /// No session can be evicted before this time.
     next_eviction: Instant,
@@ -302,11 +304,13 @@ impl Sessions {
                 session.id = (key.0 % i32::MAX as u64) as i32 + 1;
                 self.cached += 1;
                 self.cached_slots += session.parts.len();
+            } else {
+                self.uncached_slots += session.parts.len();
             }
             self.open.insert(conn, session);
         } else {
             self.advance(conn, by_id, &mut request)?;
-            if self.cached_slots > PARTITIONS_MAX || !has_valid_names {
+            if self.cached_slots > cx.config.settings.fetch_partitions_max || !has_valid_names {
                 self.evict(conn);
                 return Err(ErrorCode::FetchSessionIdNotFound);
             }
@@ -337,7 +341,8 @@ impl Sessions {
     /// Returns whether the cache has room for a new session. Evicts the unused sessions if it has none.
     fn make_room(&mut self, cx: &Cx<'_>, partitions: usize) -> bool {
         let slots = cx.config.settings.fetch_session_slots as usize;
-        let has_room = |it: &Self| it.cached < slots && it.cached_slots + partitions <= PARTITIONS_MAX;
+        let partitions_max = cx.config.settings.fetch_partitions_max;
+        let has_room = |it: &Self| it.cached < slots && it.cached_slots + partitions <= partitions_max;
         let now = cx.now.mono;
         if !has_room(self) && now >= self.next_eviction {
             self.next_eviction = now + EVICTABLE_AFTER;
@@ -357,6 +362,22 @@ impl Sessions {
     fn evict(&mut self, conn: ConnId) {
         self.evictions += 1;
         self.close(conn);
+    }
+
+    /// Returns whether there is memory for a fetch to keep its partitions while it waits.
+    pub(super) fn has_room_to_wait(&self, conn: ConnId, partitions_max: usize) -> bool {
+        let session = self.of(conn);
+        let partitions = session.parts.len();
+        session.is_cached()
+            || partitions <= SMALL_FETCH_PARTITIONS
+            || self.uncached_slots <= partitions_max.max(partitions)
+    }
+
+    /// Drops the partitions of a fetch that has no cached session. Its response then lists none.
+    pub(super) fn drop_partitions(&mut self, conn: ConnId) {
+        let fetch = self.of(conn).fetch;
+        self.close(conn);
+        self.open.insert(conn, Session { fetch, ..Session::default() });
     }
 
     /// Watches the due partitions of a session, and lets those that have nothing to return become idle. Returns
@@ -410,6 +431,8 @@ impl Sessions {
         if session.is_cached() {
             self.cached -= 1;
             self.cached_slots -= session.parts.len();
+        } else {
+            self.uncached_slots -= session.parts.len();
         }
         for (slot, part) in session.parts.iter_mut().enumerate() {
             unwatch(&mut self.watchers, conn, slot, part);
@@ -445,6 +468,8 @@ impl Sessions {
             (cached().count(), cached().sum()),
             "the cache must know its size"
         );
+        let slots: usize = self.open.values().map(|session| session.parts.len()).sum();
+        assert_eq!(self.cached_slots + self.uncached_slots, slots, "all partitions must be counted");
     }
 }
 

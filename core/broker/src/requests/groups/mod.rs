@@ -59,6 +59,8 @@ use topic_names::TopicNames;
 
 /// The first SyncGroup version in which a member must name the protocol (KIP-559).
 const SYNC_PROTOCOL_FROM: i16 = 5;
+/// What a coordinator holds for an active group in addition to its stored state.
+const LOADED_GROUP_BYTES: usize = 2 * 1024;
 
 /// A request that awaits a reply from its group's state machine.
 #[derive(Debug)]
@@ -67,6 +69,8 @@ struct Parked {
     api: MembershipApi,
     partition: RaftGroupId,
     group: String,
+    /// The size of a joining member's metadata, which is not in the stored group yet.
+    bytes: usize,
 }
 
 /// The handler for all consumer group APIs except FindCoordinator.
@@ -164,7 +168,8 @@ impl GroupCoordinator {
                 reject(cx, &caller, api, ErrorCode::CoordinatorNotAvailable)
             }
             Ok(partition) => {
-                self.parked.insert(ticket, Parked { caller, api, partition, group: group.clone() });
+                let bytes = metadata_bytes(&event);
+                self.parked.insert(ticket, Parked { caller, api, partition, group: group.clone(), bytes });
                 self.deliver(cx, partition, &group, event);
             }
             Err(error) => reject(cx, &caller, api, error),
@@ -574,9 +579,16 @@ impl Handler for GroupCoordinator {
     }
 }
 
-/// Returns the number of groups whose state machines are in memory.
-pub(super) fn loaded(coordinator: &GroupCoordinator) -> usize {
-    coordinator.shards.values().map(|shard| shard.groups.len() + shard.modern.len()).sum()
+/// Returns the memory of the groups whose state machines are loaded, and of the members that wait to join them.
+pub(super) fn unstored_bytes(coordinator: &GroupCoordinator) -> usize {
+    let loaded: usize = coordinator.shards.values().map(|shard| shard.groups.len() + shard.modern.len()).sum();
+    let joining: usize = coordinator.parked.values().map(|parked| parked.bytes).sum();
+    loaded * LOADED_GROUP_BYTES + joining
+}
+
+fn metadata_bytes(event: &classic::Event) -> usize {
+    let classic::Event::Join(_, join) = event else { return 0 };
+    join.protocols.iter().map(|(_, metadata)| metadata.len()).sum()
 }
 
 /// Returns whether the event adds a member for which there is no memory.

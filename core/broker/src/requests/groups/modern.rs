@@ -301,8 +301,8 @@ impl GroupCoordinator {
         request.topics_version = self.topic_names.version(image);
         let ticket = Ticket(key.0);
         let sender = Arc::clone(&caller.session);
-        self.parked
-            .insert(ticket, Parked { caller, api: MembershipApi::GroupHeartbeat, partition, group: name.clone() });
+        let api = MembershipApi::GroupHeartbeat;
+        self.parked.insert(ticket, Parked { caller, api, partition, group: name.clone(), bytes: 0 });
         let evaluate = self.with_modern(cx, partition, &name, kind, |group, env, out| {
             group.heartbeat(env, ticket, &request, out);
             out.evaluate.take()
