@@ -12,9 +12,10 @@
 //! Replicas also arrive by moves, and the limit can be lowered. So partitions count for at most 7/8 of the limit in the
 //! last two rows, and never lock out all clients.
 
-use crate::controller::command::{Command, TopicKind};
+use crate::controller::command::{Command, CreatePartitions, CreateTopic, TopicKind};
 use crate::controller::image::Image;
 use crate::id::NodeId;
+use crate::level::FeatureLevel;
 
 /// The resident memory of a replica that has been written to. An empty one takes about 10 KiB.
 const REPLICA_BYTES: u64 = 14 * 1024;
@@ -43,6 +44,22 @@ pub(crate) struct StateUsage {
     pressure: i32,
     #[prost(message, optional, tag = "2")]
     pub(crate) space: Option<PartitionSpace>,
+}
+
+impl StateUsage {
+    /// Describes what the broker makes its cluster refuse, if anything.
+    pub(crate) fn refusal(self, node: NodeId) -> Option<String> {
+        let refused = match self.pressure() {
+            Pressure::Low if self.space?.free_bytes >= REPLICA_BYTES + PARTITION_BYTES + TOPIC_BYTES => return None,
+            Pressure::Low => "partitions",
+            Pressure::High => "partitions, producers and groups",
+            Pressure::Full => "partitions, producers, groups and group members",
+        };
+        Some(format!(
+            "node {node} has no memory for new {refused}, so they are refused: raise tidelog.memory.bytes, lower \
+             producer.id.expiration.ms, or delete unused topics and groups"
+        ))
+    }
 }
 
 /// The memory for new partitions, as of a moment at which the cluster had `partitions`. A late report is still right
@@ -84,7 +101,7 @@ impl Estimate {
         let counted = self.partition_bytes.min(partition_limit) + self.client_bytes;
         let pressure = if counted >= limit {
             Pressure::Full
-        } else if counted >= limit - limit / 16 {
+        } else if counted >= high_pressure_bytes(limit) {
             Pressure::High
         } else {
             Pressure::Low
@@ -95,34 +112,49 @@ impl Estimate {
     }
 }
 
+/// Returns the size of the state from which new producers and groups are refused.
+pub(crate) fn high_pressure_bytes(limit: u64) -> u64 {
+    limit - limit / 16
+}
+
+/// A manual assignment may put all partitions on the fullest broker.
+const ON_EVERY_BROKER: u64 = u64::MAX;
+
 /// Writes into a command that adds partitions how many the cluster has memory for. The controller checks that number
 /// when it applies the command, so concurrent requests cannot exceed it together. Internal topics are exempt.
 pub(crate) fn limit_partitions(command: &mut Command, image: &Image, reports: &[(NodeId, StateUsage)]) {
-    // A manual assignment may put all partitions on the fullest broker.
-    const ON_EVERY_BROKER: u64 = u64::MAX;
     match command {
-        Command::CreateTopic(create) if create.kind == Some(TopicKind::Records) => {
-            let factor = match create.replication_factor {
-                _ if !create.assignment.is_empty() => ON_EVERY_BROKER,
-                -1 => create.defaults.replication_factor.unsigned_abs().into(),
-                factor => factor.unsigned_abs().into(),
-            };
-            let count = if create.partitions == -1 { create.defaults.partitions } else { create.partitions };
-            let image_bytes = PARTITION_BYTES + TOPIC_BYTES / u64::from(count.unsigned_abs().max(1));
-            create.partitions_max = partitions_max(image, reports, factor, image_bytes);
-        }
-        Command::CreatePartitions(create) => {
-            let topic = image.topic_named(&create.topic).filter(|_| create.assignment.is_empty());
-            let factor = topic.map_or(ON_EVERY_BROKER, |topic| topic.replication_factor().unsigned_abs().into());
-            create.partitions_max = partitions_max(image, reports, factor, PARTITION_BYTES);
-        }
+        Command::CreateTopic(create) if create.kind == Some(TopicKind::Records) => limit_topic(create, image, reports),
+        Command::CreatePartitions(create) => limit_growth(create, image, reports),
         _ => {}
     }
+}
+
+pub(crate) fn limit_topic(create: &mut CreateTopic, image: &Image, reports: &[(NodeId, StateUsage)]) {
+    let factor = match create.replication_factor {
+        _ if !create.assignment.is_empty() => ON_EVERY_BROKER,
+        -1 => create.defaults.replication_factor.unsigned_abs().into(),
+        factor => factor.unsigned_abs().into(),
+    };
+    let count = if create.partitions == -1 { create.defaults.partitions } else { create.partitions };
+    let image_bytes = PARTITION_BYTES + TOPIC_BYTES / u64::from(count.unsigned_abs().max(1));
+    create.partitions_max = partitions_max(image, reports, factor, image_bytes);
+}
+
+pub(crate) fn limit_growth(create: &mut CreatePartitions, image: &Image, reports: &[(NodeId, StateUsage)]) {
+    let factor = match image.topic_named(&create.topic) {
+        Some(topic) if create.assignment.is_empty() => topic.replication_factor().unsigned_abs().into(),
+        Some(_) | None => ON_EVERY_BROKER,
+    };
+    create.partitions_max = partitions_max(image, reports, factor, PARTITION_BYTES);
 }
 
 /// Returns how many partitions fit into the cluster if each new one has `factor` evenly placed replicas, and takes
 /// `image_bytes` on every node.
 fn partitions_max(image: &Image, reports: &[(NodeId, StateUsage)], factor: u64, image_bytes: u64) -> Option<u64> {
+    if image.level() < FeatureLevel::STATE_LIMITS {
+        return None;
+    }
     let hosts = image.replica_hosts().count().max(1) as u64;
     let replica_bytes = REPLICA_BYTES * factor.min(hosts) / hosts;
     let fitting = reports.iter().filter_map(|(node, usage)| {

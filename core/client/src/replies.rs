@@ -56,8 +56,10 @@ pub(super) fn classify_error(
     match error {
         ErrorCode::None => None,
         _ if missing && missing_is_final => Some(AdminReply::Rejected(error, message)),
-        // A broker that is not the controller rejects the request before applying it.
-        ErrorCode::NotController => Some(AdminReply::Retry { error, message, maybe_applied: false }),
+        // A broker returns these before it applies the request.
+        ErrorCode::NotController | ErrorCode::ThrottlingQuotaExceeded => {
+            Some(AdminReply::Retry { error, message, maybe_applied: false })
+        }
         _ if error.is_retriable() => Some(AdminReply::Retry { error, message, maybe_applied: true }),
         // The broker may have failed after applying the request.
         ErrorCode::UnknownServerError => Some(AdminReply::Retry { error, message, maybe_applied: true }),

@@ -78,6 +78,7 @@ pub struct WallClock {
     held: Option<Now>,
     /// How long the clock is distrusted after startup, when it may not have been set yet.
     startup_distrust: Duration,
+    started: Instant,
     distrusted_until: Instant,
 }
 
@@ -88,12 +89,13 @@ const JUMP: Duration = Duration::from_secs(60 * 60);
 impl WallClock {
     /// Creates a clock that is not trusted until `startup_distrust` after its first observation.
     pub const fn new(startup_distrust: Duration) -> Self {
-        Self { last: None, held: None, startup_distrust, distrusted_until: Instant(0) }
+        Self { last: None, held: None, startup_distrust, started: Instant(0), distrusted_until: Instant(0) }
     }
 
     /// Records the current time. If the wall clock has jumped, returns the size of the jump in milliseconds.
     pub fn observe(&mut self, now: Now) -> Option<i64> {
         let Some(last) = self.last.replace(now) else {
+            self.started = now.mono;
             self.distrusted_until = now.mono + self.startup_distrust;
             return None;
         };
@@ -115,6 +117,12 @@ impl WallClock {
     /// jump.
     pub fn trusted(&self) -> Option<Timestamp> {
         self.last.filter(|now| self.distrusted_until <= now.mono).map(|now| now.wall)
+    }
+
+    /// Returns whether the clock has run for `span` since startup, and has never jumped.
+    pub fn has_run_for(&self, span: Duration) -> bool {
+        let has_jumped = self.held.is_some() || self.distrusted_until > self.started + self.startup_distrust;
+        !has_jumped && self.last.is_some_and(|now| self.started + span <= now.mono)
     }
 
     /// Returns a wall-clock time that ignores a jump until it has lasted for an hour.

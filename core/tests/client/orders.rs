@@ -65,6 +65,17 @@ fn a_create_that_nobody_answers_is_unknown() {
 }
 
 #[test]
+fn create_that_is_refused_for_a_limit_until_its_deadline_fails_definitely() {
+    let mut world = World::new(config(), Cluster::new(3));
+    world.script = Box::new(|_, _, request| match request.header.api_key {
+        ApiKey::CreateTopics => Deed::Refuse(ErrorCode::ThrottlingQuotaExceeded),
+        _ => Deed::Answer,
+    });
+    let failure = world.run(create()).unwrap_err();
+    assert!(matches!(failure, Failure::Definite { error: ErrorCode::ThrottlingQuotaExceeded, .. }), "{failure:?}");
+}
+
+#[test]
 fn a_question_that_nobody_answers_fails_definitely() {
     let mut world = World::new(config(), Cluster::new(3));
     world.script = Box::new(|_, _, _| Deed::Ignore);

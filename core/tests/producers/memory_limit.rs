@@ -46,6 +46,38 @@ fn producers_fill_the_limit_until_a_lower_expiration_frees_it() {
 }
 
 #[test]
+fn producers_expire_soon_after_a_start_only_if_memory_is_short() {
+    for (limit, has_expired) in [(1 << 30, false), (0, true)] {
+        let mut cluster = TestCluster::with(1, |it| it.settings.retention_look_every = Duration::from_secs(300));
+        cluster.create_partition("t", 1);
+        assert_eq!(send(&mut cluster, "t", Some((1, 0, 0))), ErrorCode::None);
+        let conn = cluster.connect_to(NODE);
+        assert_eq!(cluster.set_config((NODE, conn), (4, ""), ("producer.id.expiration.ms", Some("1000"))), Ok(()));
+        set_limit(&mut cluster, NODE, limit);
+        cluster.pass(Duration::from_secs(16));
+        assert_eq!(send(&mut cluster, "t", Some((1, 0, 1))) == ErrorCode::NotEnoughReplicas, has_expired);
+    }
+}
+
+#[test]
+fn full_broker_reports_its_shortage_and_fails_the_validation_of_new_partitions() {
+    let mut cluster = TestCluster::new(1);
+    cluster.create_partition("t", 1);
+    for (limit, error) in [(1 << 30, ErrorCode::None), (0, ErrorCode::ThrottlingQuotaExceeded)] {
+        set_limit(&mut cluster, NODE, limit);
+        let request = CreateTopicsRequest { validate_only: true, ..create_request(("new", 1, 1), &[]) };
+        assert_eq!(error_of(body_of!(CreateTopics, cluster.request(NODE, 7, request)).topics[0].error_code), error);
+        let topics = vec![CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None }];
+        let request = CreatePartitionsRequest { topics, timeout_ms: 5_000, validate_only: true };
+        let response = body_of!(CreatePartitions, cluster.request(NODE, 3, request));
+        assert_eq!(error_of(response.results[0].error_code), error);
+        let request = DescribeClusterRequest { include_members: true, ..Default::default() };
+        let members = body_of!(DescribeCluster, cluster.request(NODE, 2, request)).members;
+        assert_eq!(members[0].memory_shortage.contains(SETTING), limit == 0);
+    }
+}
+
+#[test]
 fn full_follower_makes_its_leader_refuse_new_producers_and_keeps_replicating() {
     let mut cluster = TestCluster::new(3);
     assert_eq!(cluster.create_on(NODE, "t", &[&[1, 2, 3]], &[]), 0);

@@ -262,6 +262,7 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
     match error {
         // The message has the cause and the next step.
         _ if message.contains(Unreachable::PREFIX) || message.contains("not Kafka's protocol") => "",
+        _ if message.contains(tidelog_service::memory::SETTING) => "",
         _ if error == ErrorCode::KafkaStorageError || message.contains("KAFKA_STORAGE_ERROR") => STORAGE_HINT,
         ErrorCode::UnknownTopicOrPartition if action.starts_with("delete") => {
             "; list the topics with `tidelog topic list`"
@@ -293,12 +294,12 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
         }
         ErrorCode::InvalidTransactionTimeout => "; choose another value for --transaction-timeout",
         ErrorCode::CoordinatorNotAvailable if message.contains("transaction") => {
-            "; check that at least transaction.state.log.replication.factor brokers are running (by default 3 in a \
-             cluster)"
+            "; `tidelog cluster health` shows whether a broker has no memory for new transactional ids, or fewer than \
+             transaction.state.log.replication.factor brokers are running (by default 3 in a cluster)"
         }
         ErrorCode::CoordinatorNotAvailable => {
-            "; check that at least offsets.topic.replication.factor brokers are running (by default 3 in a \
-             cluster)"
+            "; `tidelog cluster health` shows whether a broker has no memory for new groups, or fewer than \
+             offsets.topic.replication.factor brokers are running (by default 3 in a cluster)"
         }
         ErrorCode::UnknownMemberId => "; the group has active members, so stop them first",
         ErrorCode::GroupSubscribedToTopic => "; stop the consumers of this group that read the topic first",

@@ -152,6 +152,21 @@ groups:
         annotations:
           summary: Writes to cluster {{ $labels.job }} keep failing with {{ $labels.error }}.
 
+      # New partitions are refused from 87.5%, and new producers and groups from 93.75%.
+      - alert: TidelogStateMemoryLow
+        expr: tidelog_memory_used_bytes{share="state"} / tidelog_memory_limit_bytes > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Broker {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory for state.
+
+      - alert: TidelogStateMemoryFull
+        expr: tidelog_memory_used_bytes{share="state"} / tidelog_memory_limit_bytes >= 15 / 16
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Broker {{ $labels.instance }} has no memory for new partitions, producers and groups.
+
       - alert: TidelogSlowProduce
         expr: histogram_quantile(0.99, rate(tidelog_request_duration_seconds_bucket{api="Produce"}[5m])) > 1
         for: 10m

@@ -127,6 +127,27 @@ tests:
           - exp_labels: { severity: warning, job: tidelog, instance: a }
             exp_annotations: { summary: Broker a uses 95% of its client connections. }
 
+  - name: the memory for state fills up
+    interval: 1m
+    input_series:
+      - series: tidelog_memory_limit_bytes{job="tidelog",instance="a",share="state"}
+        values: 100x30
+      - series: tidelog_memory_used_bytes{job="tidelog",instance="a",share="state"}
+        values: 50x9 85x9 95x10
+    alert_rule_test:
+      - { alertname: TidelogStateMemoryLow, eval_time: 9m }
+      - alertname: TidelogStateMemoryLow
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a, share: state }
+            exp_annotations: { summary: Broker a uses 85% of its memory for state. }
+      - { alertname: TidelogStateMemoryFull, eval_time: 18m }
+      - alertname: TidelogStateMemoryFull
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog, instance: a, share: state }
+            exp_annotations: { summary: "Broker a has no memory for new partitions, producers and groups." }
+
   - name: a disk fills up
     interval: 1m
     input_series:

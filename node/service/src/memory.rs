@@ -112,7 +112,10 @@ impl MemoryBudget {
         match value.parse() {
             Ok(bytes) if bytes >= BYTES_MIN => Ok(Some(Self(bytes))),
             _ => {
-                let reason = format!("must be a number of bytes, and at least {BYTES_MIN} ({} MiB)", BYTES_MIN / MIB);
+                let reason = format!(
+                    "must be a number of bytes, and at least {BYTES_MIN}; --config also takes the units MiB, GiB, MB \
+                     and GB, as in 256MiB"
+                );
                 Err(ConfigError::invalid_value(SETTING, value, &reason))
             }
         }

@@ -15,7 +15,6 @@ use crate::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
 use crate::kafka::batch::crc::append_batch;
 use crate::kafka::{ApiKey, ErrorCode, Request, RequestBody, RequestHeader};
-use crate::level::FeatureLevel;
 use crate::log::Fetch;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::peer_protocol::CoordinatorMessage;
@@ -187,7 +186,7 @@ impl Broker {
                 None
             }
             Action::Command { waiter, mut command, deadline } => {
-                if let Some(image) = self.replicas.image().filter(|it| it.level() >= FeatureLevel::STATE_LIMITS) {
+                if let Some(image) = self.replicas.image() {
                     limit_partitions(&mut command, image, &self.state_memory.reports);
                 }
                 self.cluster.commands.submit(&command, Purpose::Request(waiter.into()), self.now.mono, deadline);

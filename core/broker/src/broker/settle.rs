@@ -132,7 +132,7 @@ impl Broker {
     }
 
     fn retention_tick(&mut self, out: &mut Effects) {
-        self.state_memory.update(&self.config, &self.replicas, &self.cluster, self.requests.loaded_groups());
+        self.state_memory.update(&self.config, &self.replicas, &self.cluster, self.requests.coordinator_bytes());
         self.state_memory.warn(self.now.mono, self.config.settings.state_bytes, out);
         // Until the image has this incarnation's registration, it may lack a retention that was raised meanwhile.
         let is_stale = self.replicas.level() >= FeatureLevel::LAST_COPY && !self.registered();
@@ -140,8 +140,10 @@ impl Broker {
         self.clock.is_paused = is_stale || self.replicas.image().is_some_and(is_paused);
         let time = ClusterTime { stamp: self.stamp(), ..self.clock.time() };
         let lacks_space = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
-        let is_urgent = lacks_space || self.state_memory.is_short();
-        self.with_replicas(out, |replicas, cx| replicas.retention_tick(time, is_urgent, cx));
+        let lacks_memory = self.state_memory.is_short();
+        let producer_expiry = if lacks_memory { self.clock.urgent_expiry() } else { time.expiry };
+        let is_urgent = lacks_space || lacks_memory;
+        self.with_replicas(out, |replicas, cx| replicas.retention_tick(time, producer_expiry, is_urgent, cx));
     }
 
     /// Forgets the leaders of the Raft groups whose local replica is campaigning.
@@ -370,7 +372,7 @@ impl Broker {
         verified_bytes: usize,
         out: &mut Effects,
     ) {
-        if self.replicas.disk_ended(group) {
+        if self.replicas.disk_ended(group, part, tag) {
             return;
         }
         if part == Part::Download {

@@ -6,13 +6,11 @@ use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::NodeId;
 use crate::replica::Replicas;
-use crate::state_memory::{Estimate, Pressure, StateUsage};
+use crate::state_memory::{Estimate, Pressure, StateUsage, high_pressure_bytes};
 use crate::time::{Duration, Instant};
 
 /// The shortest interval between two warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// What a coordinator holds for an active group in addition to its stored state.
-const LOADED_GROUP_BYTES: u64 = 2 * 1024;
 
 /// The memory of replicated state, as of the last tick.
 #[derive(Default, Debug)]
@@ -26,11 +24,10 @@ pub(super) struct StateMemory {
 }
 
 impl StateMemory {
-    /// Adds up the totals that the replicas maintain. `loaded_groups` are the groups that this broker has loaded as
-    /// their coordinator.
-    pub(super) fn update(&mut self, config: &Config, replicas: &Replicas, cluster: &Cluster, loaded_groups: usize) {
+    /// Adds up the totals that the replicas maintain, and what the group coordinator holds in addition.
+    pub(super) fn update(&mut self, config: &Config, replicas: &Replicas, cluster: &Cluster, coordinator_bytes: usize) {
         let tables = replicas.table_sizes;
-        let client_bytes = tables.bytes + loaded_groups as u64 * LOADED_GROUP_BYTES;
+        let client_bytes = tables.bytes + coordinator_bytes as u64;
         self.estimate = Estimate::new(replicas.image(), tables.replicas, client_bytes);
         let limit = config.settings.state_bytes;
         let earlier_space = self.own.and_then(|own| own.space);
@@ -57,10 +54,10 @@ impl StateMemory {
         if is_due && self.own.is_some_and(|own| own.pressure() > Pressure::Low) {
             self.warned_at = Some(now);
             out.event(Event::Note(format!(
-                "partitions, producers and groups take {} MiB on this broker and may take {} MiB, so new ones are \
-                 refused: raise tidelog.memory.bytes, lower producer.id.expiration.ms, or delete unused groups and topics",
+                "partitions, producers and groups take {} MiB on this broker, and new ones are refused from {} MiB on: \
+                 raise tidelog.memory.bytes, lower producer.id.expiration.ms, or delete unused groups and topics",
                 self.estimate.bytes() >> 20,
-                limit >> 20
+                high_pressure_bytes(limit) >> 20
             )));
         }
     }

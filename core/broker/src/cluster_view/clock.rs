@@ -17,7 +17,10 @@ use crate::id::RaftGroupId;
 use crate::level::FeatureLevel;
 use crate::mutants::{Mutant, Mutants};
 use crate::replica::Replicas;
-use crate::time::{Instant, Now, Timestamp, WallClock, extrapolate};
+use crate::time::{Duration, Instant, Now, Timestamp, WallClock, extrapolate};
+
+/// While memory is short, producers expire from this long after a start.
+const URGENT_STARTUP_DISTRUST: Duration = Duration::from_secs(10);
 
 /// Whether a broker that has started knows if its clock is right.
 #[derive(Clone, Copy, Debug)]
@@ -149,6 +152,15 @@ impl ClusterClock {
         let is_trusted = self.own.trusted().is_some() && !self.is_paused;
         let expiry = if is_trusted { self.reached.min(Some(stamp)) } else { None };
         ClusterTime { stamp, expiry, is_paused: self.is_paused }
+    }
+
+    /// Returns the time by which producers expire while memory is short. Unlike records, they do not wait for a whole
+    /// check interval after a start: new producers are refused meanwhile, and an early expiry loses no data.
+    pub(crate) fn urgent_expiry(&self) -> Option<Timestamp> {
+        if self.own.has_run_for(URGENT_STARTUP_DISTRUST) && !self.is_paused {
+            return self.reached.min(Some(self.stamp()));
+        }
+        self.time().expiry
     }
 }
 

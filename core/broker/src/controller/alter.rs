@@ -16,6 +16,7 @@ use super::image::{Image, Rejection};
 use super::loggers::Loggers;
 use super::{COMMAND_BYTES_MAX, apply, configs, names, retention};
 use crate::collections::{CollectTree, count_each};
+use crate::id::NodeId;
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResourceResponse, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -23,6 +24,7 @@ use crate::kafka::messages::{
 };
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
+use crate::state_memory::{StateUsage, limit_growth};
 
 /// The next step for one resource of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -271,6 +273,16 @@ pub fn alter_result(kind: i8, name: &str, result: &Result<(), Rejection>) -> Alt
 pub fn partition_steps(
     image: &Image,
     request: &CreatePartitionsRequest,
+    next_origin: impl FnMut() -> Origin,
+) -> Vec<Step> {
+    partition_steps_within(image, &[], request, next_origin)
+}
+
+/// Like [`partition_steps`], given the `reports` on the brokers' memory.
+pub(crate) fn partition_steps_within(
+    image: &Image,
+    reports: &[(NodeId, StateUsage)],
+    request: &CreatePartitionsRequest,
     mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
     let occurrences = count_each(request.topics.iter().map(|topic| topic.name.as_str()));
@@ -289,13 +301,16 @@ pub fn partition_steps(
             return Err(Rejection::new(ErrorCode::PolicyViolation, apply::EXCESSIVE));
         }
         let assignment = topic.assignments.iter().flatten().map(|item| item.broker_ids.clone()).collect();
-        let create = CreatePartitions {
+        let mut create = CreatePartitions {
             origin: next_origin(),
             topic: topic.name.clone(),
             count: topic.count,
             assignment,
             partitions_max: None,
         };
+        if request.validate_only {
+            limit_growth(&mut create, image, reports);
+        }
         let empty = topic.assignments.as_ref().is_some_and(Vec::is_empty);
         if request.validate_only
             || empty

@@ -11,7 +11,7 @@ use super::image::{Applied, Image, Rejection};
 use super::responses::{METADATA_LOG, is_internal};
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
 use crate::collections::{CollectTree, count_each};
-use crate::id::TopicId;
+use crate::id::{NodeId, TopicId};
 use crate::kafka::Shared;
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
@@ -19,6 +19,7 @@ use crate::kafka::messages::{
     DeleteTopicsRequest,
 };
 use crate::limits::TOPIC_PARTITIONS_MAX;
+use crate::state_memory::{StateUsage, limit_topic};
 
 /// The next step for one topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Debug)]
@@ -57,14 +58,15 @@ pub fn create_steps(
     request: &CreateTopicsRequest,
     next_origin: impl FnMut() -> Origin,
 ) -> Vec<CreateStep> {
-    create_steps_within(image, (defaults, broker), true, request, next_origin)
+    create_steps_within(image, (defaults, broker), true, &[], request, next_origin)
 }
 
-/// Like [`create_steps`], on a broker that may lack an object store.
+/// Like [`create_steps`], on a broker that may lack an object store, and has `reports` on the brokers' memory.
 pub(crate) fn create_steps_within(
     image: &Image,
     (defaults, broker): (Defaults, &Overrides),
     has_store: bool,
+    reports: &[(NodeId, StateUsage)],
     request: &CreateTopicsRequest,
     mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<CreateStep> {
@@ -89,8 +91,15 @@ pub(crate) fn create_steps_within(
         } else if excessive {
             steps.push(reject(Rejection::new(ErrorCode::PolicyViolation, apply::EXCESSIVE)));
         } else {
-            let step =
-                create_step(image, (defaults, broker), has_store, topic, request.validate_only, &mut next_origin);
+            let step = create_step(
+                image,
+                (defaults, broker),
+                has_store,
+                reports,
+                topic,
+                request.validate_only,
+                &mut next_origin,
+            );
             let mut step = step.unwrap_or_else(reject);
             if let CreateStep::Answer(result) = &mut step {
                 describe::share_created_configs(result, &mut steps.iter().rev().map(CreateStep::result));
@@ -105,6 +114,7 @@ fn create_step(
     image: &Image,
     (defaults, broker): (Defaults, &Overrides),
     has_store: bool,
+    reports: &[(NodeId, StateUsage)],
     topic: &CreatableTopic,
     validate_only: bool,
     next_origin: &mut impl FnMut() -> Origin,
@@ -126,7 +136,7 @@ fn create_step(
         return Err(Rejection::new(ErrorCode::InvalidConfig, message));
     }
     let configs = topic.configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)));
-    let create = CreateTopic {
+    let mut create = CreateTopic {
         origin: next_origin(),
         name: topic.name.clone(),
         partitions: topic.num_partitions,
@@ -154,6 +164,7 @@ fn create_step(
         return Err(earlier.unwrap_or_else(|| Rejection::new(ErrorCode::InvalidConfig, message)));
     }
     if validate_only {
+        limit_topic(&mut create, image, reports);
         let shape = image.validate_create(&create)?;
         let defaults = image.topic_defaults(create.origin.node, broker);
         let configs = describe::created_configs(&create.configs, defaults, image.level());

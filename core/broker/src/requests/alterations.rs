@@ -160,8 +160,9 @@ impl Alterations {
         request: &CreatePartitionsRequest,
     ) {
         let resources = request.topics.iter().map(|topic| (0, topic.name.clone())).collect();
+        let reports = cx.view.state_usages();
         self.start(cx, key, (caller, Api::CreatePartitions, request.timeout_ms), resources, |image, next_origin| {
-            alter::partition_steps(image, request, next_origin)
+            alter::partition_steps_within(image, reports, request, next_origin)
         });
     }
 

@@ -21,6 +21,7 @@ use crate::kafka::messages::{
 use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
 use crate::level::FeatureLevel;
 use crate::object_store::StoreHealth;
+use crate::state_memory::Pressure;
 use crate::time::Instant;
 
 /// The timeout of the requests that have none.
@@ -286,6 +287,14 @@ pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember>
         member.warnings = retention::warnings(image, node, member.is_running);
         let reading = if node == cx.config.node { Some(cx.now) } else { cx.view.clock(node) };
         member.warnings.extend(reading.and_then(|reading| cluster_time::warning(node, reading, cx.now.mono, cx.time)));
+        if let Some((_, usage)) = cx.view.state_usages().iter().find(|(other, _)| *other == node) {
+            let refusal = usage.refusal(node);
+            if usage.pressure() > Pressure::Low {
+                member.memory_shortage = refusal.unwrap_or_default();
+            } else {
+                member.warnings.extend(refusal);
+            }
+        }
         if cx.view.founds_alone(node) && image.controllers().len() > 1 {
             member.warnings.push(format!(
                 "node {node} would found a second cluster if it lost its data directory while no other node can \

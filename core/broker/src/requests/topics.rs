@@ -158,7 +158,8 @@ impl Topics {
         };
         let origin = || origins.next().expect("an origin was allocated for each topic");
         let defaults = (cx.config.settings.defaults, &cx.config.settings.topics);
-        let steps = topics::create_steps_within(image, defaults, cx.config.settings.store.is_some(), request, origin);
+        let has_store = cx.config.settings.store.is_some();
+        let steps = topics::create_steps_within(image, defaults, has_store, cx.view.state_usages(), request, origin);
         let deadline = cx.deadline(request.timeout_ms);
         let mut parts = Vec::new();
         for step in steps {

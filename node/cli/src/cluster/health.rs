@@ -130,7 +130,9 @@ fn problems(state: &ClusterState) -> Vec<String> {
         if !node.is_running && state.brokers.iter().all(|broker| broker.node != node.id) {
             problems.push(format!("node {} is down", node.id));
         }
-        problems.extend(node.problem.iter().map(|problem| tidelog_text::escape(problem).to_string()));
+        for problem in node.problem.iter().chain(&node.memory_shortage) {
+            problems.push(tidelog_text::escape(problem).to_string());
+        }
         if node.is_disk_full {
             problems.push(format!("the disk of node {} is full", node.id));
         }

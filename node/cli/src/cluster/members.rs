@@ -160,7 +160,10 @@ pub(super) fn write_controllers(out: &mut impl Write, state: &ClusterState) -> i
 pub(super) fn write_risks(out: &mut impl Write, state: &ClusterState) -> io::Result<()> {
     state.broken_links().iter().try_for_each(|link| writeln!(out, "{link}"))?;
     for node in &state.nodes {
-        node.problem.iter().try_for_each(|problem| writeln!(out, "{}", escape(problem)))?;
+        node.problem
+            .iter()
+            .chain(&node.memory_shortage)
+            .try_for_each(|problem| writeln!(out, "{}", escape(problem)))?;
         if let Some(obstacle) = state.drain_obstacle(node) {
             writeln!(out, "the decommission of node {} waits for {obstacle}", node.id)?;
         }

@@ -128,6 +128,9 @@ fn notices(cluster: &ClusterState, is_paused: bool) -> Html {
         @for problem in cluster.nodes.iter().filter_map(|node| node.problem.as_deref()) {
             p.notice.error { strong { "Data directory: " } (escape(problem)) "." }
         }
+        @for shortage in cluster.nodes.iter().filter_map(|node| node.memory_shortage.as_deref()) {
+            p.notice.error { strong { "Memory: " } (escape(shortage)) "." }
+        }
         @for link in cluster.broken_links() {
             (warning(&format!("Broken link: {link}.")))
         }
@@ -151,6 +154,7 @@ fn summary(cluster: &ClusterState, is_paused: bool, sizes: &BTreeMap<i32, i64>, 
         None => ("error", "No quorum"),
         Some(_) if cluster.nodes.iter().any(|node| node.problem.is_some()) => ("error", "Needs repair"),
         Some(_) if offline > 0 => ("error", "Partly offline"),
+        Some(_) if cluster.nodes.iter().any(|node| node.memory_shortage.is_some()) => ("error", "Out of memory"),
         Some(_) if damaged.iter().any(|it| !it.is_repairable()) => ("error", "Damaged"),
         Some(_) if !damaged.is_empty() || under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
         Some(_) if !cluster.broken_links().is_empty() => ("warn", "Degraded"),

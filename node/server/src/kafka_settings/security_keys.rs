@@ -8,6 +8,7 @@ use tidelog_service::warn;
 use super::listeners::Protocol;
 use super::security::ADMIN_LISTENER;
 use super::security_table::SECURITY_SETTINGS;
+use super::table::SETTINGS;
 use super::values::KafkaSettings;
 use crate::tls;
 
@@ -174,8 +175,13 @@ fn check(name: &str, value: &str) -> Result<(), String> {
     if name == "ssl.provider" {
         return Err("tidelog has one TLS implementation, and cannot load a Java provider; remove it".to_owned());
     }
-    let names: Vec<&str> = SECURITY_SETTINGS.iter().map(|setting| setting.name).collect();
-    let hint = nearest(name, &names).map_or("remove it".to_owned(), |other| format!("did you mean {other}?"));
+    let mut names: Vec<&str> = SECURITY_SETTINGS.iter().map(|setting| setting.name).collect();
+    names.extend(SETTINGS.iter().map(|setting| setting.name).filter(|name| name.starts_with("tidelog.")));
+    let hint = match nearest(name, &names) {
+        Some(other) if is_documented(other) => format!("did you mean {other}?"),
+        Some(other) => return Err(format!("this setting is unknown; did you mean {other}?")),
+        None => "remove it".to_owned(),
+    };
     Err(format!("tidelog does not support this setting, and ignoring it could weaken security; {hint}"))
 }
 
@@ -192,6 +198,12 @@ mod tests {
     #[test]
     fn misspelt_authorizer_is_refused() {
         assert!(is_refused("authoriser.class.name", "a.Class") && is_refused("authorizer_class_name", "a.Class"));
+    }
+
+    #[test]
+    fn misspelt_setting_of_tidelog_is_refused_without_blaming_security() {
+        let error = KafkaSettings::parse("tidelog.memory.byte=1").check_security_keys().unwrap_err().to_string();
+        assert!(error.contains("this setting is unknown; did you mean tidelog.memory.bytes?"), "{error}");
     }
 
     #[test]

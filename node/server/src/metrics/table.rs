@@ -730,7 +730,8 @@ const MEMORY: &[Metric<Source>] = &[
     metric(
         "tidelog_memory_used_bytes",
         Gauge,
-        "The memory that each share has reserved, or an estimate of it. At the limit, further work waits or is refused.",
+        "The memory that each share has reserved, or an estimate of it. At the limit, further work waits. From 7/8 of \
+         the limit of `state`, new partitions are refused, and from 15/16 new producers and groups.",
         Source::Combined(memory::used),
     )
     .by(&["share"]),
