@@ -151,6 +151,11 @@ impl Engine {
         if self.pipeline.is_unfinished() { self.last } else { None }
     }
 
+    /// Changes the size of the cache. It shrinks in the next run.
+    pub fn set_cache_bytes(&mut self, bytes: usize) {
+        self.settings.cache_bytes = bytes;
+    }
+
     /// Sets the queries whose times the host [passes on](Self::publish) for an input.
     pub fn set_writers(&mut self, input: usize, writers: Writers) {
         self.inputs.set_writers(input, writers);
