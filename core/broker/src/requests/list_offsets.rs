@@ -184,7 +184,7 @@ impl OffsetLookups {
     /// A positive `timeout_ms` limits the wait for the object store (KIP-1075).
     pub(super) fn list(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: ListOffsetsRequest) {
         let timeout_ms = request.timeout_ms;
-        // A name can have 32 KB, so the partitions of a topic share it, and are told apart by its number.
+        // A name can have 32 KB, so the partitions of a topic share it, and the search for duplicates uses its number.
         let names = sorted_distinct(request.topics.iter().map(|topic| topic.name.as_str()));
         let partitions = || {
             request.topics.iter().flat_map(|topic| {

@@ -150,7 +150,10 @@ impl Leader {
         if unsettled.iter().all(|(_, assignment)| assignment.is_held()) {
             self.fenced.clear();
         }
-        for (_, assignment) in unsettled.iter().filter(|_| self.retry_at.is_none()) {
+        if self.retry_at.is_some() {
+            return;
+        }
+        for (_, assignment) in unsettled {
             if let Some(id) = self.unfenced_id(assignment).filter(|id| !self.fencing.contains_key(*id)) {
                 let call = self.link.call(Operation::FenceProducers { transactional_ids: vec![id.clone()] });
                 self.fencing.insert(id.clone(), (call, position));

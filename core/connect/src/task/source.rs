@@ -579,7 +579,8 @@ impl Source {
             false => (self.settled, self.settled_bytes),
         };
         let window = self.window.update(self.settled_bytes, self.budget_bytes);
-        let (records, bytes) = (from + BUDGET.0, self.granted.1.max(bytes_from + window));
+        let records = from + BUDGET.0;
+        let bytes = self.granted.1.max(bytes_from + window);
         let grown = records - self.granted.0 >= BUDGET.0 / 4 || bytes - self.granted.1 >= window.div_ceil(4);
         if grown || (self.sent.is_empty() && (records, bytes) != self.granted) {
             self.granted = (records, bytes);

@@ -145,7 +145,8 @@ pub(super) fn create(check: &mut Check<'_>, request: &mut CreateTopicsRequest) -
     }
     let denial = |topic: &CreatableTopic| {
         let error_code = check.topic(Create, &topic.name).err()?.code();
-        let (name, configs) = (topic.name.clone(), Some(Default::default()));
+        let name = topic.name.clone();
+        let configs = Some(Default::default());
         Some(CreatableTopicResult { name, error_code, error_message: message(), configs, ..Default::default() })
     };
     Decision::per_item(&mut request.topics, |it: &mut CreateTopicsResponse| &mut it.topics, denial)
