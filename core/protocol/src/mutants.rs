@@ -115,6 +115,10 @@ pub enum Mutant {
     FetchesNotWoken,
     /// The memory of a Fetch response is never returned to the budget.
     FetchBudgetLeaks,
+    /// The queue starts a listing although others have used up the memory for listings.
+    ListingsNeverWait,
+    /// A leader admits a new producer although a broker has no memory for more state.
+    AdmittedPastLimit,
     /// A connection muted for backpressure is never unmuted.
     HeldForEver,
     /// The client sets no timer for the end of a reconnect backoff.

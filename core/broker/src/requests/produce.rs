@@ -160,6 +160,7 @@ impl Target {
         if let Some(producer) = batch.producer_id()
             && cx.view.pressure(info.group) > Pressure::Low
             && !cx.view.producers(info.group).is_some_and(|producers| producers.contains(producer))
+            && !cx.planted(Mutant::AdmittedPastLimit)
         {
             return Err(NO_MEMORY);
         }

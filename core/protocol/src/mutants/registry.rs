@@ -131,6 +131,8 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::NeverSealed, "never-sealed", "an idle journal is never sealed"),
     (Mutant::LeaseNeverEnds, "lease-never-ends", "files pinned for a snapshot transfer are never released"),
     (Mutant::FetchesNotWoken, "fetches-not-woken", "a waiting fetch is not woken when new records are committed"),
+    (Mutant::ListingsNeverWait, "listings-never-wait", "a listing starts although others have used up the memory"),
+    (Mutant::AdmittedPastLimit, "admitted-past-limit", "a leader admits a new producer without memory for it"),
     (Mutant::FetchBudgetLeaks, "fetch-budget-leaks", "the memory of a Fetch response is never returned to the budget"),
     (Mutant::HeldForEver, "held-for-ever", "a connection muted for backpressure is never unmuted"),
     (Mutant::BackoffForgotten, "backoff-forgotten", "the client sets no timer for the end of a reconnect backoff"),
