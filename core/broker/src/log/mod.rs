@@ -92,6 +92,7 @@ pub(crate) use op::Peer;
 pub use op::SnapshotReadId;
 pub(crate) use op::{BACKUP_READS, UPLOAD_READS};
 pub use pins::PinnedSnapshot;
+pub(crate) use pins::reader_of;
 pub(crate) use plan::Fetch;
 pub use plan::{Candidate, Fetched, Lookup, ReadError, ReadId};
 pub(crate) use portable::{LocalFile, PortableLog};

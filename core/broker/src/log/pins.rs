@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::memory_snapshot::Unwritten;
-use super::op::{Op, SnapshotReadId, bytes_of};
+use super::op::{BACKUP_READS, Op, SnapshotReadId, bytes_of};
 use super::plan::ReadError;
+use super::references::References;
 use super::{Done, Log, Manifest};
 use crate::collections::CollectTree;
 use crate::disk::{DiskCommand, DiskResult};
@@ -39,12 +40,34 @@ impl PinnedSnapshot {
 }
 
 /// A read for a snapshot transfer or an upload that was not issued yet.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct QueuedRead {
     pub(super) copy: SnapshotReadId,
     pub(super) file: FileId,
     pub(super) at: u64,
     pub(super) len: u64,
+}
+
+/// Returns an empty log that reads these snapshots of a log that is being deleted. It writes and removes no file.
+pub(crate) fn reader_of<'a>(log: &Log, snapshots: impl Iterator<Item = &'a PinnedSnapshot>) -> Log {
+    let mut reader = Log::new(log.settings);
+    // The results of the deleted log's commands must not be taken for the reader's.
+    reader.next_tag = log.next_tag;
+    reader.references = References::of_deleted(log);
+    for snapshot in snapshots {
+        reader.pin(&snapshot.files);
+    }
+    // Those results are discarded, so the unfinished reads of backups begin again.
+    let in_flight = log.ops.values().filter_map(|op| match *op {
+        Op::Copy { copy, file, range: (at, end) } => Some(QueuedRead { copy, file, at, len: end - at }),
+        _ => None,
+    });
+    for read in in_flight.chain(log.queued_snapshot_reads.iter().copied()) {
+        if read.copy.0 & BACKUP_READS != 0 && reader.pins.contains_key(&read.file) {
+            reader.queued_snapshot_reads.push(read);
+        }
+    }
+    reader
 }
 
 impl Log {

@@ -12,6 +12,7 @@ use super::extent_map::{ExtentMap, Extents, StoredExtents};
 use super::op::Op;
 use super::plan::ReadError;
 use super::segment::Segment;
+use crate::collections::CollectTree;
 use crate::coverage;
 use crate::disk::{DiskCommand, DiskResult, FileRange};
 use crate::id::{FileId, FileKind};
@@ -37,6 +38,12 @@ pub(super) struct References {
 }
 
 impl References {
+    /// Returns references that keep every map of a log, as if all its segments had left it.
+    pub(super) fn of_deleted(log: &Log) -> Self {
+        let dropped = log.maps().filter_map(|(file, map)| Some((file?, map.clone()))).collect_map();
+        Self { dropped, ..Self::default() }
+    }
+
     /// Keeps the map of a segment that leaves the log.
     pub(super) fn drop_segment(&mut self, segment: Segment) {
         match (segment.file, segment.map) {

@@ -1,12 +1,13 @@
 //! The pins and the hold of backups.
 //!
-//! Unlike the lease of a snapshot transfer, a backup's pin survives elections and retains no Raft entries.
+//! Unlike the lease of a snapshot transfer, a backup's pin survives elections and the deletion of its topic, and retains
+//! no Raft entries.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Cx, Replica, Replicas};
+use super::{Cx, Replica, Replicas, deleted_logs};
 use crate::backup_protocol::{Pin, PinnedRange};
 use crate::event::Event;
 use crate::id::{FileId, FileIds, Index, RaftGroupId};
@@ -48,6 +49,10 @@ pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction
             }
         }
         PinAction::Pin { run, groups } => {
+            // The cut that begins cannot have a topic that is deleted already.
+            if groups.is_none() {
+                deleted_logs::release(replicas, |pin| pin.run == run);
+            }
             let groups = groups.unwrap_or_else(|| led(replicas).map(|(group, _)| group).collect());
             return Some(pin_slice(replicas, run, groups, Budget::new(cx.config.settings.slice_units)));
         }
@@ -64,14 +69,18 @@ pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction
         }
         PinAction::Read { run, range } => return Some(Outcome::Piece(read(replicas, waiter, run, range))),
         PinAction::Scrub(group) => replicas.scrub_first(group),
-        PinAction::Release { run } => _ = release(replicas, |pin, _| pin.run == run),
+        PinAction::Release { run } => {
+            release(replicas, |pin, _| pin.run == run);
+            deleted_logs::release(replicas, |pin| pin.run == run);
+        }
     }
     None
 }
 
 /// Returns the run of each pin.
 pub(crate) fn pinned_runs(replicas: &Replicas) -> impl Iterator<Item = u64> {
-    replicas.iter().flat_map(|(_, replica)| &replica.backup_pins).map(|pin| pin.run)
+    let of_deleted = replicas.deleted_logs.values().flat_map(|deleted| &deleted.pins);
+    replicas.iter().flat_map(|(_, replica)| &replica.backup_pins).chain(of_deleted).map(|pin| pin.run)
 }
 
 fn led(replicas: &Replicas) -> impl Iterator<Item = (RaftGroupId, &Replica)> {
@@ -114,17 +123,22 @@ fn pin_slice(replicas: &mut Replicas, run: u64, groups: Vec<RaftGroupId>, mut bu
 
 /// Starts to read the part of a range that is on disk, and returns the rest.
 fn read(replicas: &mut Replicas, waiter: Waiter, run: u64, range: PinnedRange) -> Option<Bytes> {
-    let replica = replicas.read(RaftGroupId(range.group))?;
+    let group = RaftGroupId(range.group);
+    let (pins, log) = match replicas.running.get_mut(&group) {
+        Some(replica) => (&replica.backup_pins, &mut replica.machine.log),
+        None => replicas.deleted_logs.get_mut(&group).map(|deleted| (&deleted.pins, &mut deleted.log))?,
+    };
+    replicas.disk_pending.insert(group);
     // A run can pin a replica again at a later index, and a backup must not mix the bytes of two pins.
-    let pin = replica.backup_pins.iter().find(|pin| (pin.run, pin.index) == (run, Index(range.index)))?;
+    let pin = pins.iter().find(|pin| (pin.run, pin.index) == (run, Index(range.index)))?;
     let file = FileId::from_raw(range.file).filter(|file| pin.snapshot.has(*file))?;
     let on_disk = pin.snapshot.len_on_disk(file, range.at, range.len.into());
     let end = pin.snapshot.complete_read(file, range.at + on_disk, u64::from(range.len) - on_disk, Bytes::new());
-    if on_disk + end.len() as u64 != u64::from(range.len) || !replica.machine.log.is_usable() {
+    if on_disk + end.len() as u64 != u64::from(range.len) || !log.is_usable() {
         return None;
     }
     if on_disk > 0 {
-        replica.machine.log.read_pinned(SnapshotReadId(BACKUP_READS | waiter.key.0), file, range.at, on_disk);
+        log.read_pinned(SnapshotReadId(BACKUP_READS | waiter.key.0), file, range.at, on_disk);
     }
     Some(end)
 }
@@ -143,7 +157,9 @@ fn release(replicas: &mut Replicas, selects: impl Fn(&BackupPin, &crate::log::Lo
 
 /// Ends the pins that keep removed files on a disk that lacks space.
 pub(crate) fn free_space(replicas: &mut Replicas, cx: &mut Cx<'_>) {
-    if release(replicas, |pin, log| pin.snapshot.keeps_removed_files(log)) {
+    let kept_segments = release(replicas, |pin, log| pin.snapshot.keeps_removed_files(log));
+    let kept_topics = deleted_logs::release(replicas, |_| true);
+    if kept_segments || kept_topics {
         cx.out.event(Event::Note("the disk lacks space, so the deleted files of a running backup are released".into()));
     }
 }

@@ -58,11 +58,11 @@ impl Replicas {
     /// Returns the Raft groups whose removed replica still has files or disk operations. No other replica of such a
     /// group may start yet.
     pub(crate) fn retiring(&self) -> impl Iterator<Item = RaftGroupId> {
-        self.retiring.keys().copied()
+        self.retiring.keys().chain(self.deleted_logs.keys()).copied()
     }
 
     pub(crate) fn is_retiring(&self, group: RaftGroupId) -> bool {
-        self.retiring.contains_key(&group)
+        self.retiring.contains_key(&group) || self.deleted_logs.contains_key(&group)
     }
 
     /// Takes a running replica out of its Raft group for good, but keeps its files.

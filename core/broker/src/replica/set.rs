@@ -5,7 +5,7 @@
 //! - **Recovering**: read from disk, but not yet assigned by the metadata image.
 //! - **Running**: participating in its Raft group.
 //! - **Retiring**: removed by [`Replicas::remove`]. Its files are deleted once the journal has dropped the group and no
-//!   disk operation on them is in flight.
+//!   disk operation on them is in flight. If its topic was deleted, that waits for the pins of backups.
 //!
 //! Messages for other brokers are queued until the broker calls [`Replicas::take_messages`].
 
@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::batch_cache::{self, BatchCache};
 use super::compaction::Compactions;
+use super::deleted_logs::{DeletedLog, DeletedLogs};
 use super::erasure::Eraser;
 use super::follower_lag::FollowerLag;
 use super::kept_files::KeptFiles;
@@ -130,6 +131,7 @@ pub(crate) struct Replicas {
     /// Whether entries were dropped since the last tick, because they were larger than the free space.
     pub(crate) dropped_for_space: bool,
     pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
+    pub(super) deleted_logs: DeletedLogs,
     pub(crate) suspended: Suspended,
     pub(crate) kept_files: KeptFiles,
     /// The replicas that need ticks. The others are idle.
@@ -208,11 +210,14 @@ impl Replicas {
         Some(replica)
     }
 
-    /// Returns the log of a running or recovering replica.
+    /// Returns the log of a running or recovering replica, or of a deleted one that is still pinned.
     pub(super) fn log_mut(&mut self, group: RaftGroupId) -> Option<&mut Log> {
-        match self.running.get_mut(&group) {
-            Some(replica) => Some(&mut replica.machine.log),
-            None => self.recovering.get_mut(&group).map(|recovering| &mut recovering.machine.log),
+        if let Some(replica) = self.running.get_mut(&group) {
+            return Some(&mut replica.machine.log);
+        }
+        match self.recovering.get_mut(&group) {
+            Some(recovering) => Some(&mut recovering.machine.log),
+            None => self.deleted_logs.get_mut(&group).map(|deleted| &mut deleted.log),
         }
     }
 
@@ -285,7 +290,12 @@ impl Replicas {
     /// number of its disk operations in flight. Returns the tokens of its pending proposals and reads, or `None` if there
     /// is no such replica.
     pub(crate) fn remove(&mut self, group: RaftGroupId, outstanding: u64, cx: &mut Cx<'_>) -> Option<Tokens> {
+        let mut pinned = None;
         let (files, tokens): (BTreeSet<FileId>, _) = if let Some(mut replica) = self.running.remove(&group) {
+            // A partition that has moved may return, and a backup can pin it again on its new broker.
+            if self.image().is_some_and(|image| image.partition_of(group).is_none()) {
+                pinned = DeletedLog::take_pins(&mut replica);
+            }
             self.reclaimer.remove_log(&mut replica.machine.log);
             self.window_bytes -= replica.raft.window_bytes();
             self.table_sizes.remove(&replica);
@@ -307,7 +317,13 @@ impl Replicas {
         self.pulls.forget(group);
         let forgotten = cx.journal.forget(group);
         cx.out.event(Event::Sometimes(coverage::REPLICA_DROPPED));
-        self.retiring.insert(group, Retiring { forgotten, files, outstanding });
+        let retiring = Retiring { forgotten, files, outstanding };
+        if let Some((pins, log)) = pinned {
+            self.deleted_logs.insert(group, DeletedLog { log, pins, retiring });
+            self.disk_pending.insert(group);
+        } else {
+            self.retiring.insert(group, retiring);
+        }
         Some(tokens)
     }
 
@@ -337,12 +353,18 @@ impl Replicas {
     pub(crate) fn disk_begins(&mut self, group: RaftGroupId) {
         if let Some(retiring) = self.retiring.get_mut(&group) {
             retiring.outstanding += 1;
+        } else if let Some(deleted) = self.deleted_logs.get_mut(&group) {
+            deleted.retiring.outstanding += 1;
         }
     }
 
-    /// Records the end of a Raft group's disk operation. Returns whether the replica is retiring, in which case the
-    /// result is discarded.
-    pub(crate) fn disk_ended(&mut self, group: RaftGroupId) -> bool {
+    /// Records the end of a Raft group's disk operation. Returns whether a removed replica has issued it, in which case
+    /// the result is discarded.
+    pub(crate) fn disk_ended(&mut self, group: RaftGroupId, part: Part, tag: u64) -> bool {
+        if let Some(deleted) = self.deleted_logs.get_mut(&group) {
+            deleted.retiring.outstanding -= 1;
+            return !deleted.has_issued(part, tag);
+        }
         let Some(retiring) = self.retiring.get_mut(&group) else { return false };
         retiring.outstanding -= 1;
         true
@@ -385,6 +407,8 @@ impl Replicas {
                 (&mut replica.machine.log, replica.cache_bytes)
             } else if let Some(recovering) = self.recovering.get_mut(&group) {
                 (&mut recovering.machine.log, 0)
+            } else if let Some(deleted) = self.deleted_logs.get_mut(&group) {
+                (&mut deleted.log, 0)
             } else {
                 continue;
             };

@@ -260,7 +260,8 @@ impl Replicas {
         let running = |(_, replica): (RaftGroupId, &Replica)| {
             replica.machine.log.files().chain(replica.transfer.files()).collect::<Vec<_>>()
         };
-        let retiring = self.retiring.values().flat_map(|retiring| retiring.files.iter().copied());
+        let retiring = self.retiring.values().chain(self.deleted_logs.values().map(|deleted| &deleted.retiring));
+        let retiring = retiring.flat_map(|retiring| retiring.files.iter().copied());
         recovering.chain(self.iter().flat_map(running)).chain(retiring).collect_set()
     }
 }
