@@ -8,18 +8,19 @@
 //! If those equal the pins, no partition has changed from before the controller's entry until after it. The instant is
 //! the commit of the last entry in the image. Safety comes from this comparison; the hold only makes it succeed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 
 use super::Error;
-use super::contents::{decode_image, name_of};
+use super::contents::decode_image;
 use super::format::BackupId;
 use super::host::{Done, Failure, Io, Op, Reads};
+use super::missing::{AllMissing, Missing};
 use crate::backup_protocol::{Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step};
 use crate::controller::image::Image;
-use crate::id::{ClusterId, FileId, NodeId, RaftGroupId};
+use crate::id::{FileId, NodeId, RaftGroupId};
 use crate::log::{Manifest, PortableLog};
 use crate::time::{Duration, Timestamp};
 
@@ -43,6 +44,10 @@ pub(super) struct Cut {
     pub(super) image: Box<Image>,
     /// The controller and each partition, with the broker that has pinned it.
     pub(super) pins: BTreeMap<RaftGroupId, (NodeId, Pin)>,
+    /// The partitions of the image that have no pin.
+    pub(super) missing: AllMissing,
+    /// The time that the image took to read.
+    pub(super) reading: Duration,
 }
 
 /// Decodes the response of a broker.
@@ -94,14 +99,11 @@ impl Attempt {
         })
     }
 
-    /// Finds the cluster and its running brokers. Fails if a partition has no leader, before any broker holds writes.
-    pub(super) async fn describe(&mut self, io: &mut Io<'_>) -> Result<ClusterId, Error> {
+    /// Finds the running brokers. Returns the name of a partition without a leader, if there is one.
+    pub(super) async fn describe(&mut self, io: &mut Io<'_>) -> Result<Option<String>, Error> {
         let described = response(None, io.run(self.request(None, Step::Describe, None)).await)?;
-        if let Some(partition) = described.leaderless {
-            return Err(Error::changed(format!("{partition} has no leader")));
-        }
         self.brokers = described.brokers.into_iter().map(NodeId).collect();
-        Ok(ClusterId(described.cluster[..].try_into().unwrap_or_default()))
+        Ok(described.leaderless)
     }
 
     /// Sends a step to all brokers at once, and returns each one's pins.
@@ -150,21 +152,19 @@ impl Attempt {
         // This also ends the holds of a cut that has failed.
         let confirmed = self.broadcast(io, Step::Confirm).await;
         let controller = (first, image_pins?.pins.pop().unwrap_or_default());
+        let started = io.now();
         let image = self.read_image(io, &controller).await?;
+        let reading = io.now().since(started);
 
+        let led = held.iter().flat_map(|(_, pins)| pins.iter().flatten()).map(|pin| RaftGroupId(pin.group)).collect();
         let mut pins = unchanged(held, confirmed, &mut excuse);
         // A leader of replicas that a forced recovery has replaced can still confirm its term among them.
         pins.retain(|group, (_, pin)| {
             image.partition_of(*group).is_some() && image.last_recovery(*group).is_none_or(|it| it.term.0 <= pin.term)
         });
-        let groups = image.topics_by_name().flat_map(|topic| &topic.partitions).map(|partition| partition.group);
-        if let Some(group) = groups.into_iter().find(|group| !pins.contains_key(group)) {
-            let excuse = excuse.map_or(String::new(), |error| format!(" ({error})"));
-            let name = name_of(&image, group);
-            return Err(Error::changed(format!("{name} has no leader, or has changed during the cut{excuse}")));
-        }
+        let missing = find_missing(&image, &pins, &led, excuse.as_ref());
         pins.insert(RaftGroupId::CONTROLLER, controller);
-        Ok(Cut { time, image, pins })
+        Ok(Cut { time, image, pins, missing, reading })
     }
 
     async fn read_image(&self, io: &mut Io<'_>, pin: &(NodeId, Pin)) -> Result<Box<Image>, Error> {
@@ -184,6 +184,28 @@ pub(super) fn decode_pinned(blob: Bytes, manifest: &Manifest) -> Result<Portable
         return Err(Error::changed("the state of a partition was damaged on its way".to_owned()));
     }
     PortableLog::decode(blob, manifest).map_err(|why| Error::Refused(format!("{why}: use the brokers' version")))
+}
+
+/// Returns the partitions without a confirmed pin. Those in `led` had one during the hold.
+fn find_missing(
+    image: &Image,
+    pins: &BTreeMap<RaftGroupId, (NodeId, Pin)>,
+    led: &BTreeSet<RaftGroupId>,
+    excuse: Option<&Error>,
+) -> AllMissing {
+    let excuse = excuse.map_or(String::new(), |error| format!(": {error}"));
+    let mut all = AllMissing::new();
+    for partition in image.topics_by_name().flat_map(|topic| &topic.partitions) {
+        let group = partition.group;
+        if pins.contains_key(&group) {
+            continue;
+        }
+        let problem = if led.contains(&group) { "it has changed during the cut" } else { "it has no working leader" };
+        if let Some(missing) = Missing::new(image, group, None, &format!("{problem}{excuse}")) {
+            all.insert(missing.key(), missing);
+        }
+    }
+    all
 }
 
 /// Returns the pins that their brokers have confirmed. Of two leaders, the one with the later term counts.

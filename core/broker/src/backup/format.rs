@@ -36,7 +36,7 @@ pub(super) const DAMAGED: &str = "backups/damaged/";
 
 const MAGIC: &[u8; 8] = b"tideback";
 const VERSION: u32 = 1;
-/// The version of a manifest that omits partitions. A reader of version 1 would take it for damaged.
+/// The version of a manifest that omits partitions or files. A reader of version 1 would take it for damaged.
 const VERSION_WITH_OMISSIONS: u32 = 2;
 /// The length of the part that a listing reads.
 pub(super) const HEAD_BYTES: usize = 128;
@@ -116,12 +116,15 @@ pub struct Summary {
     /// The bytes that this run has added to the store.
     #[prost(uint64, tag = "7")]
     pub new_bytes: u64,
-    /// The number of partitions that could not be copied.
+    /// The number of partitions that could not be copied, or only in part.
     #[prost(uint64, tag = "8")]
     pub missing_partitions: u64,
     /// The number of partitions of the topics that the operator has excluded.
     #[prost(uint64, tag = "9")]
     pub excluded_partitions: u64,
+    /// The runs of this cluster up to this id had ended when the backup was completed.
+    #[prost(uint64, tag = "10")]
+    pub(super) ended_run: u64,
 }
 
 impl Summary {
@@ -178,6 +181,12 @@ pub(super) struct Manifest {
     /// The partitions of the controller's image that have neither a pin nor files.
     #[prost(message, repeated, tag = "3")]
     pub(super) omitted: Vec<Omitted>,
+    /// The number of backups that this one builds on, which decides whose turn it is among the chunks to be reread.
+    #[prost(uint64, tag = "4")]
+    pub(super) sequence: u64,
+    /// The files of other partitions that could not be copied. They have no extents.
+    #[prost(message, repeated, tag = "6")]
+    pub(super) lost: Vec<File>,
 }
 
 /// A partition that a backup lacks.
@@ -198,7 +207,7 @@ impl Manifest {
 
     /// Returns the request that stores the manifest as `name`.
     pub(super) fn put(&self, name: String, summary: &Summary) -> Result<Op, Error> {
-        let version = if self.omitted.is_empty() { VERSION } else { VERSION_WITH_OMISSIONS };
+        let version = if self.omitted.is_empty() && self.lost.is_empty() { VERSION } else { VERSION_WITH_OMISSIONS };
         let mut bytes = [&MAGIC[..], &version.to_be_bytes()].concat();
         seal(&summary.encode_to_vec(), version, &mut bytes);
         bytes.resize(HEAD_BYTES, 0);

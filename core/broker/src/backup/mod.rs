@@ -6,35 +6,42 @@
 //! Each command is an `async` function that performs no I/O. It starts operations on a [`Host`] and waits for them, so
 //! the command line and the simulator run the same code.
 //!
-//! - `cut` finds the instant, `create` copies its files, and `packer` stores them in chunks.
+//! - `create` makes a backup: `cut` finds the instant, `copier` copies what is not `reusable`, and `packer` stores it.
 //! - `format` has the names and formats of the objects, `catalog` lists them, and `prune` deletes them.
 //! - `contents` opens and verifies a backup.
 //! - `restore` writes a data directory, and `records` reads the committed records of one topic.
 
 mod catalog;
 mod contents;
+mod copier;
 mod create;
 mod cut;
 mod damage;
 mod destination;
 mod directory;
+mod draft;
 mod format;
 mod host;
 mod ids;
+mod missing;
+mod pace;
 mod packer;
 mod prune;
 mod records;
 mod restore;
+mod retries;
+mod reusable;
 mod token;
 
 use std::fmt;
 
 pub use catalog::{Catalog, list};
 pub use contents::Backup;
-pub use create::{CreateOptions, create};
+pub use create::{CreateOptions, Created, Excludes, create};
 pub use destination::Destination;
 pub use format::{BackupId, Summary};
 pub use host::{Done, Failure, Host, Next, Op, Output, Progress};
+pub use missing::Missing;
 pub use prune::{Pruned, prune};
 pub use records::TopicReader;
 pub use restore::Restore;

@@ -1,112 +1,160 @@
-//! Stores the files of one run in chunks, and knows which files earlier runs have stored.
-
-use std::collections::BTreeMap;
+//! Stores the files of one run in chunks, and keeps the run's markers.
+//!
+//! A later backup must copy the rest of a chunk again once it no longer needs one of its files. A large piece of a file
+//! therefore has chunks of its own, and only small ones share a small chunk, which saves requests.
 
 use bytes::Bytes;
 
 use super::Error;
-use super::catalog::{self, Catalog, Chunks};
+use super::catalog::{self, Catalog};
 use super::format::{BackupId, CHUNKS, Extent, File, Kind, Manifest, Numbered, RUNS, Summary};
-use super::host::{Io, Op};
-use crate::backup::Progress;
+use super::host::{Io, Op, Progress};
+use super::pace::Pace;
+use super::reusable::{Reusable, Turn};
 use crate::commit_point::CommitPoint;
-use crate::id::ClusterId;
+use crate::id::{ClusterId, TopicId};
 use crate::kafka::batch::crc::combine;
 use crate::object_store::StoreCommand;
 use crate::time::{Duration, Instant};
 
 /// A run saves its progress this often, or after a tenth of its time so far if that is longer.
 const SAVE_EVERY: Duration = Duration::from_secs(2);
+/// A shared chunk has at most this fraction of the size of others, and a piece of half that size shares none.
+const SHARED_FRACTION: usize = 8;
 
-/// The Raft group, the kind and the base offset of files that may have the same bytes.
-type Place = (u64, Kind, i64);
+/// The files that may share a chunk. A fault of one chunk then costs the records of only one topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Content {
+    States,
+    Topic(TopicId),
+}
 
-fn place(file: &File) -> Place {
-    // A segment keeps its bytes when it moves to the object store.
-    (file.group, if file.kind() == Kind::RemoteSegment { Kind::Segment } else { file.kind() }, file.base)
+/// The files of a manifest or a marker that a run inherits.
+struct Source {
+    name: String,
+    manifest: Manifest,
 }
 
 pub(super) struct Packer {
     run: BackupId,
     /// The cluster, and the bytes that this run has stored.
     pub(super) summary: Summary,
+    /// The value for [`Manifest::sequence`].
+    pub(super) sequence: u64,
     chunk_bytes: usize,
-    /// The chunk that is being filled, and its number.
+    /// The chunk that is being filled, its number, and the files that may join it.
     buffer: Vec<u8>,
     number: u32,
-    /// The file that is being copied.
+    shared_by: Option<Content>,
+    /// The start of the file that is being copied.
     pub(super) current: File,
-    /// The files that have been stored, or starts of them.
-    known: BTreeMap<Place, Vec<File>>,
-    /// Those of this run that no marker lists yet.
+    pub(super) reusable: Reusable,
+    /// The files of this run that no marker lists yet.
     unsaved: Vec<File>,
     markers: u32,
     started: Instant,
     next_save: Instant,
 }
 
-impl Packer {
-    /// Marks the run. Unless `is_full`, it inherits the files of the cluster's latest backup and of interrupted runs.
-    pub(super) async fn open(
-        io: &mut Io<'_>,
-        run: BackupId,
-        cluster: ClusterId,
-        is_full: bool,
-        chunk_bytes: usize,
-    ) -> Result<Self, Error> {
-        let catalog = if is_full { Catalog::default() } else { Catalog::read(io).await? };
-        let parent = catalog.backups.iter().rfind(|(_, summary)| summary.cluster() == cluster).map(|(id, _)| *id);
+/// Reads the cluster's latest backup, and the markers of the runs since. Any that cannot be read is skipped.
+async fn find_sources(io: &mut Io<'_>, run: BackupId, cluster: ClusterId) -> Result<Vec<Source>, Error> {
+    let catalog = Catalog::read(io).await?;
+    // A prune that cannot read a manifest relies on its chunks being no newer than its id.
+    let is_earlier = |id: BackupId| id.started() <= run.started();
+    let parent = catalog.backups.iter().rfind(|(id, summary)| summary.cluster() == cluster && is_earlier(*id));
+    let parent = parent.map(|(id, _)| *id);
+    let mut names: Vec<String> = parent.iter().map(|id| id.manifest()).collect();
+    for marker @ &Numbered(id, number) in &catalog.markers {
         // The first marker of a run lists files whose source that run had yet to confirm. Runs before the parent have
         // nothing to add, and might bring back damaged chunks that a full backup has replaced.
-        let is_source = |it: &&Numbered| it.1 > 0 && catalog.unfinished.contains(&it.0) && Some(it.0) > parent;
-        let markers = catalog.markers.iter().filter(is_source).map(|marker| marker.under(RUNS));
-        let mut sources = Vec::new();
-        for name in parent.map(BackupId::manifest).into_iter().chain(markers) {
-            match catalog::load(io, &name).await {
-                Ok(Some((summary, manifest))) if summary.cluster() == cluster => sources.push((name, manifest.files)),
-                Ok(_) | Err(Error::Damaged(_) | Error::Refused(_)) => {}
-                Err(error) => return Err(error),
-            }
+        if number > 0 && catalog.unfinished.contains(&id) && Some(id) > parent && is_earlier(id) {
+            names.push(marker.under(RUNS));
         }
-        let summary = Summary { cluster: cluster.0.to_vec().into(), ..Summary::default() };
-        let files = sources.iter().flat_map(|(_, files)| files.clone()).collect();
-        io.run(Manifest::marker(files).put(Numbered(run, 0).under(RUNS), &summary)?).await?;
+    }
+    let mut sources = Vec::new();
+    for name in names {
+        match catalog::load(io, &name).await {
+            Ok(Some((summary, manifest))) if summary.cluster() == cluster => sources.push(Source { name, manifest }),
+            // An outage of the whole store ends the run, which would otherwise go on to copy everything again.
+            Err(Error::Io(_)) => _ = catalog::markers(io).await?,
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(sources)
+}
 
-        let mut known: BTreeMap<Place, Vec<File>> = BTreeMap::new();
-        if !sources.is_empty() {
-            // A prune that has missed the marker has deleted the source before now.
-            let mut names: Vec<String> = catalog::markers(io).await?.iter().map(|it| it.under(RUNS)).collect();
-            names.extend(catalog::manifests(io).await?.into_keys().map(BackupId::manifest));
-            let chunks = Chunks::list(io).await?;
-            let files = sources.into_iter().filter(|(name, _)| names.contains(name)).flat_map(|(_, files)| files);
-            for file in files.filter(|file| chunks.lacking(file).is_none()) {
-                known.entry(place(&file)).or_default().push(file);
-            }
-        }
-        let started = io.now();
-        Ok(Self {
+/// Drops the sources that a prune no longer respects. One that has missed this run's marker has done so before now.
+async fn confirm_sources(io: &mut Io<'_>, sources: &mut Vec<Source>) -> Result<(), Error> {
+    if sources.is_empty() {
+        return Ok(());
+    }
+    let markers = catalog::markers(io).await?;
+    let manifests = catalog::manifests(io).await?;
+    let mut names: Vec<String> = manifests.keys().map(|id| id.manifest()).collect();
+    names.extend(markers.iter().filter(|it| !manifests.contains_key(&it.0)).map(|it| it.under(RUNS)));
+    sources.retain(|source| names.contains(&source.name));
+    Ok(())
+}
+
+impl Packer {
+    pub(super) fn new(run: BackupId, cluster: ClusterId, chunk_bytes: usize, now: Instant) -> Self {
+        Self {
             run,
-            summary,
+            summary: Summary { cluster: cluster.0.to_vec().into(), ..Summary::default() },
+            sequence: 0,
             chunk_bytes,
             buffer: Vec::new(),
             number: 0,
+            shared_by: None,
             current: File::default(),
-            known,
+            reusable: Reusable::default(),
             unsaved: Vec::new(),
-            markers: 1,
-            started,
-            next_save: started + SAVE_EVERY,
-        })
+            markers: 0,
+            started: now,
+            next_save: now,
+        }
     }
 
-    /// Returns the stored files that may have the same bytes as `file`, or its start.
-    pub(super) fn candidates(&self, file: &File) -> impl Iterator<Item = &File> + use<'_> {
-        self.known.get(&place(file)).into_iter().flatten()
+    /// Marks the run. Unless `is_full`, it inherits the files of the cluster's latest backup and of interrupted runs.
+    pub(super) async fn open(&mut self, io: &mut Io<'_>, is_full: bool, rate: Option<u64>) -> Result<(), Error> {
+        let mut sources = if is_full { Vec::new() } else { find_sources(io, self.run, self.summary.cluster()).await? };
+        self.mark(io, sources.iter().flat_map(|it| it.manifest.files.clone()).collect()).await?;
+        confirm_sources(io, &mut sources).await?;
+
+        self.sequence = sources.iter().map(|it| it.manifest.sequence.wrapping_add(1)).max().unwrap_or(0);
+        let turn = Turn { sequence: self.sequence, bytes: rate.unwrap_or(u64::MAX).clamp(1, self.chunk_bytes as u64) };
+        let files = sources.into_iter().flat_map(|it| it.manifest.files).collect();
+        let pace = &mut Pace::new(rate, io.now());
+        self.reusable = Reusable::check(io, files, turn, pace).await?;
+        self.started = io.now();
+        self.next_save = self.started + SAVE_EVERY;
+        Ok(())
     }
 
-    /// Forgets the candidates of a file, after one has turned out not to be its start.
-    pub(super) fn forget_candidates(&mut self, file: &File) {
-        self.known.remove(&place(file));
+    /// Returns the chunk that is being filled.
+    pub(super) fn next_chunk(&self) -> Numbered {
+        Numbered(self.run, self.number)
+    }
+
+    /// Begins a file, of which so many bytes will be appended.
+    pub(super) async fn begin_file(
+        &mut self,
+        io: &mut Io<'_>,
+        file: &File,
+        content: Content,
+        bytes: u64,
+    ) -> Result<(), Error> {
+        if bytes > 0 {
+            let shared_bytes = (self.chunk_bytes / SHARED_FRACTION) as u64;
+            let is_small = bytes < shared_bytes / 2;
+            if !is_small || self.shared_by != Some(content) || self.buffer.len() as u64 + bytes > shared_bytes {
+                self.end_chunk(io).await?;
+            }
+            self.shared_by = is_small.then_some(content);
+        }
+        // The hash would vouch for the bytes, which are checked only at the end.
+        self.current = File { summary_hash: Bytes::new(), ..file.clone() };
+        Ok(())
     }
 
     /// Appends bytes to the current file.
@@ -124,7 +172,7 @@ impl Packer {
                 }
                 _ => self.current.extents.push(extent),
             }
-            if self.buffer.len() + part.len() > self.chunk_bytes / 16 {
+            if self.shared_by.is_none() {
                 self.buffer.reserve_exact(self.chunk_bytes - self.buffer.len());
             }
             self.buffer.extend_from_slice(part);
@@ -140,39 +188,53 @@ impl Packer {
         Ok(())
     }
 
-    /// Ends the current file, and returns it. Later cuts and runs can use it, unless it is a state blob.
-    pub(super) fn end_file(&mut self) -> File {
-        let file = std::mem::take(&mut self.current);
-        if file.kind() != Kind::State && file.extents.last().is_some_and(|last| last.run == self.run.0) {
-            self.known.entry(place(&file)).or_default().push(file.clone());
-            self.unsaved.push(file.clone());
+    /// Lets later cuts and runs use a file or its start, unless it is a state blob.
+    pub(super) fn add_file(&mut self, file: File) {
+        if file.kind() != Kind::State && !file.extents.is_empty() {
+            self.reusable.add_file(file.clone());
+            self.unsaved.push(file);
         }
-        file
+    }
+
+    /// Ends the current file early, if there is one, and keeps its start.
+    pub(super) fn interrupt_file(&mut self) {
+        let start = std::mem::take(&mut self.current);
+        self.add_file(start);
     }
 
     pub(super) async fn end_chunk(&mut self, io: &mut Io<'_>) -> Result<(), Error> {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        let name = Numbered(self.run, self.number).under(CHUNKS);
+        let chunk = self.next_chunk();
         self.number += 1;
         let bytes = Bytes::from(std::mem::take(&mut self.buffer));
-        io.change(Op::Store(StoreCommand::Put { name, bytes })).await
+        self.reusable.add_chunk(chunk, bytes.len() as u64);
+        io.change(Op::Store(StoreCommand::Put { name: chunk.under(CHUNKS), bytes })).await
     }
 
     /// Stores a marker with the files that were copied since the last one.
-    pub(super) async fn save(&mut self, io: &mut Io<'_>) -> Result<(), Error> {
+    async fn save(&mut self, io: &mut Io<'_>) -> Result<(), Error> {
         let mut files = std::mem::take(&mut self.unsaved);
-        files.extend(Some(self.current.clone()).filter(|file| file.kind() != Kind::State));
+        if self.current.kind() != Kind::State {
+            files.push(self.current.clone());
+        }
         if !files.is_empty() {
             self.end_chunk(io).await?;
             io.flush().await?;
-            let name = Numbered(self.run, self.markers).under(RUNS);
-            self.markers += 1;
-            io.run(Manifest::marker(files).put(name, &self.summary)?).await?;
+            self.mark(io, files).await?;
         }
         let now = io.now();
         self.next_save = now + SAVE_EVERY.max(Duration(now.since(self.started).0 / 10));
+        Ok(())
+    }
+
+    async fn mark(&mut self, io: &mut Io<'_>, files: Vec<File>) -> Result<(), Error> {
+        let name = Numbered(self.run, self.markers).under(RUNS);
+        self.markers += 1;
+        // The time shows a prune that the run is alive.
+        let summary = Summary { time_ms: io.host.now().wall.0, ..self.summary.clone() };
+        io.run(Manifest::marker(files).put(name, &summary)?).await?;
         Ok(())
     }
 
@@ -182,33 +244,34 @@ impl Packer {
         io.host.report(Progress::Committing(CommitPoint::Manifest));
         io.flush().await?;
         let put = manifest.put(self.run.manifest(), &self.summary)?;
-        self.require_marker(io).await?;
+        let pruned = Error::Io(format!("`tidelog backup prune` has deleted the running backup {}", self.run));
+        // A prune that has taken this run for a failed one may have deleted its chunks, before the put or during it.
+        if !self.is_marked(io).await? {
+            return Err(pruned);
+        }
         io.run(put).await?;
-        // The backup is complete, and a prune deletes the markers that remain.
-        _ = self.unmark(io).await;
+        if !self.is_marked(io).await? {
+            io.run(Op::Store(StoreCommand::Delete { name: self.run.manifest() })).await?;
+            return Err(pruned);
+        }
+        self.unmark(io).await;
         Ok(())
     }
 
-    /// Fails if an operator has taken this run for an interrupted one, so that its chunks may be gone.
-    async fn require_marker(&self, io: &mut Io<'_>) -> Result<(), Error> {
-        if catalog::markers(io).await?.contains(&Numbered(self.run, 0)) {
-            return Ok(());
-        }
-        Err(Error::Io(format!("`tidelog backup prune` has deleted the running backup {}", self.run)))
+    async fn is_marked(&self, io: &mut Io<'_>) -> Result<bool, Error> {
+        Ok(catalog::markers(io).await?.contains(&Numbered(self.run, 0)))
     }
 
-    /// Ends a run that has failed. Its marker stays only if the next run can use its work.
-    pub(super) async fn abandon(&mut self, io: &mut Io<'_>, has_working_store: bool) -> Result<(), Error> {
-        if has_working_store {
-            self.save(io).await?;
+    /// Ends a run that has failed with a working store. Its markers stay only if the next run can use its work.
+    pub(super) async fn abandon(&mut self, io: &mut Io<'_>) {
+        if self.save(io).await.is_ok() && self.markers == 1 {
+            self.unmark(io).await;
         }
-        if self.markers == 1 && has_working_store { self.unmark(io).await } else { Ok(()) }
     }
 
-    async fn unmark(&self, io: &mut Io<'_>) -> Result<(), Error> {
-        for number in 0..self.markers {
-            io.change(Op::Store(StoreCommand::Delete { name: Numbered(self.run, number).under(RUNS) })).await?;
-        }
-        io.flush().await
+    /// Deletes the markers as best it can. A prune deletes those that remain.
+    async fn unmark(&self, io: &mut Io<'_>) {
+        let names: Vec<String> = (0..self.markers).map(|number| Numbered(self.run, number).under(RUNS)).collect();
+        io.delete_all(&names).await;
     }
 }
