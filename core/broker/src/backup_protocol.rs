@@ -122,7 +122,7 @@ pub(crate) struct Response {
     /// The locations that have received a backup of the cluster.
     #[prost(string, repeated, tag = "11")]
     pub(crate) stores: Vec<String>,
-    /// The runs that have a lease and have sent a request recently.
+    /// The runs that have sent a request recently.
     #[prost(uint64, repeated, tag = "12")]
     pub(crate) running: Vec<u64>,
 }

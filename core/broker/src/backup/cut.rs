@@ -74,7 +74,7 @@ pub(super) fn log_manifest(pin: &Pin) -> Result<Manifest, Error> {
 
 impl Attempt {
     pub(super) fn request(&self, node: Option<NodeId>, step: Step, range: Option<PinnedRange>) -> Op {
-        let request = Request { run: self.run.0, attempt: self.number, step: step.into(), range };
+        let request = Request { run: self.run.0, attempt: self.number, step: step.into(), range, stored: None };
         let message = request.encode_to_vec().into();
         match node {
             Some(node) if step == Step::Read => Op::BrokerRead(node, message),

@@ -50,6 +50,8 @@ pub(super) async fn admit(io: &mut Io<'_>, attempt: &Attempt, destination: &Dest
         let is_remembered = described.stores.iter().any(|store| store == location);
         check(&catalog, cluster, location, is_remembered)?;
     }
+    // The run has no lease before its cut, but these requests show other backups that it is alive.
+    io.renewals = attempt.brokers.iter().map(|node| attempt.request(Some(*node), Step::Renew, None)).collect();
     let marked = catalog.markers.iter().map(|marker| marker.0).collect();
     Ok(Admission { cluster, location: described.records_backups.then(|| location.to_owned()), marked })
 }
@@ -78,10 +80,7 @@ fn check(catalog: &Catalog, cluster: ClusterId, location: &str, is_remembered: b
 }
 
 impl Admission {
-    /// Returns the value for [`Summary::ended_run`]: the last marked run before all those that the brokers still serve.
-    ///
-    /// Those runs had begun before this one, which has made its cut and its copy since. If they were alive, they would
-    /// have a lease by now.
+    /// Returns the value for [`Summary::ended_run`]: the last marked run before all those that still send requests.
     pub(super) async fn find_ended_run(&self, io: &mut Io<'_>, attempt: &Attempt) -> u64 {
         if self.marked.is_empty() {
             return 0;
@@ -112,7 +111,8 @@ impl Admission {
                 age_ms: io.host.now().wall.0.saturating_sub(summary.time_ms).max(0).cast_unsigned(),
                 is_complete: summary.missing_partitions == 0,
             };
-            let request = Request { step: Step::Record.into(), stored: Some(stored), ..Request::default() };
+            let request =
+                Request { run: attempt.run.0, step: Step::Record.into(), stored: Some(stored), ..Request::default() };
             let ticket = io.start(Op::Broker(node, request.encode_to_vec().into()));
             match cut::response(node, io.wait_until(ticket, Some(io.now() + RESPONSE_MAX)).await) {
                 Ok(_) => return,

@@ -36,6 +36,8 @@ const LEASE: Duration = Duration::from_secs(20);
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The pins of each command can hold one copy of the leaders' states and of their unwritten batches in memory.
 const RUNS_MAX: usize = 2;
+/// The most commands that are known to be alive, with or without a lease.
+const ALIVE_MAX: usize = 64;
 
 /// Work on the replicas for a backup. Each outcome is immediate.
 #[derive(Debug)]
@@ -90,11 +92,30 @@ struct Run {
     is_audited: bool,
 }
 
+/// The last request of each command, even of one without a lease. A prune deletes the work of those that are missing.
+#[derive(Debug, Default)]
+struct Alive(Vec<(u64, Instant)>);
+
+impl Alive {
+    fn note(&mut self, run: u64, step: Step, now: Instant) {
+        self.0.retain(|(other, at)| *other != run && now.since(*at) < SILENCE_MAX);
+        if step != Step::Release && self.0.len() < ALIVE_MAX {
+            self.0.push((run, now));
+        }
+    }
+
+    /// Returns the commands that were alive at the last request.
+    fn runs(&self) -> Vec<u64> {
+        self.0.iter().map(|(run, _)| *run).collect()
+    }
+}
+
 /// The handler for the requests of backups.
 #[derive(Debug, Default)]
 pub(super) struct Backups {
     requests: Table<Pending>,
     runs: VecMap<u64, Run>,
+    alive: Alive,
     /// The run that holds the proposals, and since when.
     hold: Option<(u64, Instant)>,
     next_hold: Instant,
@@ -190,6 +211,7 @@ impl Backups {
     ) -> Result<(Stage, Duration), Box<Response>> {
         let run = request.run;
         let now = cx.now.mono;
+        self.alive.note(run, step, now);
         if !matches!(step, Step::Describe | Step::Record) {
             self.renew(cx, request, step).map_err(refusal)?;
         }
@@ -226,13 +248,7 @@ impl Backups {
                 act(cx, key, PinAction::Read { run, range });
                 return Ok((Stage::Reading { len: range.len as usize, end: None }, READ_MAX));
             }
-            Step::Renew => {
-                let running = self.runs.iter().filter(|(_, run)| now.since(run.last_request) < SILENCE_MAX);
-                return Err(Box::new(Response {
-                    running: running.map(|(run, _)| *run).collect(),
-                    ..Response::default()
-                }));
-            }
+            Step::Renew => return Err(Box::new(Response { running: self.alive.runs(), ..Response::default() })),
             Step::Record => return record(cx, key, request.stored.clone()),
             Step::Scrub => act(cx, key, PinAction::Scrub(RaftGroupId(range.group))),
             Step::Release => self.release(cx, run),
