@@ -6,6 +6,7 @@ import subprocess
 import threading
 
 from harness import TIDELOG, TIMEOUT, Program, attempt, scratch_directory, wait_until, write_properties
+from servers.gcs import error
 from tiered_support import AWS_KEY, RECORDS, Cloud, TieredBroker, s3
 
 
@@ -62,6 +63,33 @@ def test_restore_from_s3_leaves_the_objects_of_the_original_alone():
             wait_until(lambda: all(it in before for it in cloud.names("") if "/events/" in it), "the deletion")
             broker.assert_healthy()
         assert before.items() <= cloud.objects.items()
+
+
+def test_objects_in_an_archive_that_no_listing_shows_are_copied_again():
+    remote = scratch_directory()
+    with Cloud() as cloud, TieredBroker({"dir": remote}) as broker:
+        broker.fill()
+        store = store_file(s3(cloud.url) | AWS_KEY)
+        create = ["create", "--store", store, "--remote-store", remote, "-b", broker.address]
+        backup(broker, *create)
+        archived = max(cloud.names("backups/chunks/"), key=lambda name: len(cloud.objects[name]))
+        cloud.intercept = lambda it: error(403, "InvalidObjectState") if it.path.endswith(archived) else None
+        created = backup(broker, *create)
+        assert created["unreadable_objects"] == 1 and created["new_bytes"] < created["bytes"] / 2
+        assert backup(broker, "verify", "--store", store)["problems"] == []
+
+
+def test_missing_remote_segment_costs_only_its_records():
+    store, remote = scratch_directory(), scratch_directory()
+    with TieredBroker({"dir": remote}) as original:
+        original.fill()
+        max((it for it in remote.rglob("*") if it.is_file()), key=lambda it: it.stat().st_size).unlink()
+        create = ["create", "--store", store, "--remote-store", remote, "-b", original.address, "--timeout=2"]
+        [missing] = backup(original, *create, "--allow-partial")["missing"]
+    kept = RECORDS[:missing["first_offset"]] + RECORDS[missing["last_offset"] + 1:]
+    assert len(kept) > 1000
+    with restore(TieredBroker({}), store, "--allow-partial") as broker:
+        assert [message.value() for message in broker.consume("events", len(kept))] == kept
 
 
 def test_killed_restore_does_not_start_until_it_is_repeated():
