@@ -197,7 +197,7 @@ pub struct RestoringDir {
 }
 
 impl RestoringDir {
-    /// Returns the text that [`Self::begin`] has stored in the directory, if any. Changes nothing.
+    /// Returns the text that [`Self::mark`] has stored in the directory, if any. Changes nothing.
     ///
     /// # Errors
     /// If the directory has other data, or cannot be read.
@@ -211,31 +211,64 @@ impl RestoringDir {
         }
     }
 
-    /// Creates and locks the directory, and stores the text that identifies the restore.
+    /// Creates and locks the directory. `earlier` is what [`Self::interrupted`] has returned.
     ///
     /// # Errors
     /// If another process uses the directory, or it cannot be written.
-    pub fn begin(path: &Path, text: &str) -> Result<Self, StartError> {
+    pub fn begin(path: &Path, earlier: Option<&str>) -> Result<Self, StartError> {
         create(path)?;
         let lock = lock(path)?;
-        if Self::interrupted(path)?.is_some_and(|other| other != text) {
+        if Self::interrupted(path)?.as_deref() != earlier {
             return Err(StartError::NotEmpty { directory: path.to_owned(), found: RESTORE.to_owned() });
         }
         // The node reports a failure of this.
         let _ = space::disable_copy_on_write(path);
-        let written = overwrite(&path.join(RESTORE), text.as_bytes()).and_then(|()| sync_directory(path));
-        written.map_err(|error| StartError::file("write", path.join(RESTORE), error))?;
+        sync_ancestors(path)?;
         Ok(Self { path: path.to_owned(), _lock: lock })
+    }
+
+    /// Stores the text that identifies the restore.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn mark(&self, text: &str) -> Result<(), StartError> {
+        let new = self.path.join(META_NEW);
+        let file = self.path.join(RESTORE);
+        // A file whose sync has failed can look intact for ever, so this uses neither of the existing ones.
+        if new.exists() {
+            fs::remove_file(&new).map_err(|error| StartError::file("remove", &new, error))?;
+        }
+        let written = overwrite(&new, text.as_bytes()).and_then(|()| fs::rename(&new, &file));
+        written.and_then(|()| sync_directory(&self.path)).map_err(|error| StartError::file("write", file, error))
     }
 
     /// Makes the directory that of `node`. Its files must have been synced.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If it cannot be written. The restore can then be repeated.
     pub fn finish(self, node: NodeId, directory: DirectoryId, boots: u64) -> Result<(), StartError> {
         sync_directory(&self.path).map_err(|error| StartError::file("sync", &self.path, error))?;
-        write(&self.path, &Meta { format: FORMAT, node: node.0, directory: directory.to_string(), boots })
+        let meta = Meta { format: FORMAT, node: node.0, directory: directory.to_string(), boots };
+        write(&self.path, &meta).inspect_err(|_| _ = fs::remove_file(self.path.join(META)))
     }
+}
+
+/// Makes the entries that lead to a directory durable, because an interrupted process may have created any of them.
+///
+/// # Errors
+/// If a sync fails.
+pub fn sync_ancestors(path: &Path) -> Result<(), StartError> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    let path = fs::canonicalize(path).map_err(|error| StartError::file("read", path, error))?;
+    for parent in path.ancestors().skip(1) {
+        match sync_directory(parent) {
+            // No entry was created in such a directory, or its file system needs no sync.
+            Err(error)
+                if matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported) => {}
+            result => result.map_err(|error| StartError::file("sync", parent, error))?,
+        }
+    }
+    Ok(())
 }
 
 /// Creates the directory if it is missing, durably. Only its owner can enter it.

@@ -1,17 +1,20 @@
-//! Opens a complete backup, reads its files, and verifies them.
+//! Opens a complete backup, and finds and reads its files.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::Error;
 use super::catalog::{self, Catalog, Chunks};
-use super::format::{self, BackupId, CHUNKS, Extent, File, FileKey, Kind, Summary};
-use super::host::{Failure, Host, Io, Progress, Reads};
+use super::extents::{BadExtents, ExtentReader, NOT_COPIED};
+use super::format::{self, BackupId, File, FileKey, Kind, Summary};
+use super::host::{Host, Io, Progress};
+use super::loss::{Loss, LossKind};
 use crate::backup_protocol::Pin;
 use crate::controller::image::Image;
 use crate::halt::Unreadable;
-use crate::id::{ClusterId, Index, RaftGroupId, Term};
+use crate::id::{ClusterId, Index, Offset, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::log::{self, LocalFile, Log, PortableLog, RemoteSegment};
 use crate::mutants::Mutants;
@@ -29,8 +32,14 @@ pub struct Backup {
     /// The metadata at the cut.
     pub image: Box<Image>,
     pub(super) pins: BTreeMap<RaftGroupId, Pin>,
+    /// A file that could not be copied has no extents.
     pub(super) files: BTreeMap<FileKey, File>,
-    chunks: Chunks,
+    /// The partitions without a pin, and whether each was excluded.
+    pub(super) omitted: BTreeMap<RaftGroupId, bool>,
+    pub(super) chunks: Chunks,
+    /// The controller's state blob, and the damage that was corrected in it.
+    controller: Bytes,
+    pub(super) corrected: BadExtents,
 }
 
 /// Returns a Raft group's name for messages, such as `orders-0`.
@@ -56,8 +65,8 @@ pub(super) fn remote_prefix(image: &Image, cluster: ClusterId, group: RaftGroupI
     })
 }
 
-/// Decodes the state of the controller's state machine, or of a partition's.
-pub(super) fn decode_machine(group: RaftGroupId, state: &Bytes) -> Result<Machine, Error> {
+/// Returns the empty state machine of the controller, or of a partition.
+pub(super) fn new_machine(group: RaftGroupId) -> Machine {
     let replicated = match group {
         RaftGroupId::CONTROLLER => ReplicatedState::Controller(Box::new(Image::new(ClusterId::ZERO))),
         _ => ReplicatedState::Partition(Producers::default().into()),
@@ -72,7 +81,12 @@ pub(super) fn decode_machine(group: RaftGroupId, state: &Bytes) -> Result<Machin
         compaction_keys: 1,
         compaction_bytes: 1,
     });
-    let mut machine = Machine::new(log, replicated, Bounds::default(), FeatureLevel::NEWEST, Mutants::NONE);
+    Machine::new(log, replicated, Bounds::default(), FeatureLevel::NEWEST, Mutants::NONE)
+}
+
+/// Decodes the state of such a state machine.
+pub(super) fn decode_machine(group: RaftGroupId, state: &Bytes) -> Result<Machine, Error> {
+    let mut machine = new_machine(group);
     let loaded = machine.read(state.clone()).map_err(|error| match error {
         Unreadable::Newer(_) => format::newer("the cluster's state"),
         Unreadable::Malformed(reason) => Error::Refused(format!("the cluster's state is invalid: {reason}")),
@@ -109,21 +123,47 @@ impl Backup {
             summary,
             image: Box::new(Image::new(ClusterId::ZERO)),
             pins: manifest.pins.into_iter().map(|pin| (RaftGroupId(pin.group), pin)).collect(),
-            files: manifest.files.into_iter().map(|file| (file.key(), file)).collect(),
+            files: manifest.files.into_iter().chain(manifest.lost).map(|file| (file.key(), file)).collect(),
+            omitted: manifest.omitted.iter().map(|it| (RaftGroupId(it.group), it.is_excluded)).collect(),
             chunks: Chunks::list(io).await?,
+            controller: Bytes::new(),
+            corrected: BadExtents::default(),
         };
-        backup.image = decode_image(backup.log(io, RaftGroupId::CONTROLLER).await?.state())?;
+        let group = RaftGroupId::CONTROLLER;
+        let mut bad = BadExtents::default();
+        let mut reader = backup.reader(&bad, &[backup.state_file(group)?]);
+        backup.controller = backup.next_blob(io, &mut bad, &mut reader, group).await?.map_err(|problem| {
+            Error::Damaged(format!(
+                "backup {id} cannot be used, because it lacks the cluster's metadata: {problem}. Each backup has its \
+                 own copy of that, so choose another from `tidelog backup list`"
+            ))
+        })?;
+        backup.corrected = bad;
+        backup.image = decode_image(backup.decode_log(group, backup.controller.clone())?.state())?;
         Ok(backup)
+    }
+
+    /// Returns the partitions and the segments that the backup was created without.
+    pub fn omissions(&self) -> Vec<Loss> {
+        let mut losses = Vec::new();
+        for group in self.groups().skip(1) {
+            if let Some(is_excluded) = self.omitted.get(&group) {
+                let kind = if *is_excluded { LossKind::Excluded } else { LossKind::Omitted };
+                losses.push(Loss::new(&self.image, group, Range::default(), kind));
+            }
+            for file in self.files_of(group) {
+                if file.extents.is_empty() && matches!(file.kind(), Kind::Segment | Kind::RemoteSegment) {
+                    let kind = LossKind::Records(NOT_COPIED.to_owned());
+                    losses.push(Loss::new(&self.image, group, Offset(file.base)..Offset(file.end), kind));
+                }
+            }
+        }
+        losses
     }
 
     /// Returns the applied index of each Raft group at the cut.
     pub fn indexes(&self) -> impl Iterator<Item = (RaftGroupId, Index)> {
         self.pins.iter().map(|(group, pin)| (*group, Index(pin.index)))
-    }
-
-    /// Returns whether the backup has segments that were only in the object store.
-    pub fn has_remote_segments(&self) -> bool {
-        self.files.keys().any(|(_, kind, _)| *kind == Kind::RemoteSegment)
     }
 
     /// Returns the controller and all partitions.
@@ -136,125 +176,112 @@ impl Backup {
         Error::Damaged(format!("backup {} lacks {}: {problem}", self.id, describe(&self.image, file)))
     }
 
-    /// Returns the stored file with the key of `wanted`, if the store has its chunks.
-    pub(super) fn find(&self, wanted: &File) -> Result<&File, Error> {
-        let file = self.files.get(&wanted.key()).ok_or_else(|| self.damaged(wanted, "the manifest omits it"))?;
-        match self.chunks.lacking(file) {
-            Some(chunk) => Err(self.damaged(file, &format!("the object {} is missing or cut", chunk.under(CHUNKS)))),
-            None => Ok(file),
-        }
+    fn stored(&self, wanted: &File) -> Result<&File, Error> {
+        self.files.get(&wanted.key()).ok_or_else(|| self.damaged(wanted, "the manifest omits it"))
+    }
+
+    pub(super) fn files_of(&self, group: RaftGroupId) -> impl Iterator<Item = &File> {
+        let files = self.files.range((group.0, Kind::State, i64::MIN)..).map(|(_, file)| file);
+        files.take_while(move |file| file.group == group.0)
+    }
+
+    /// Returns whether the store's listing lacks a chunk of the backup.
+    pub(super) fn lacks_chunks(&self) -> bool {
+        self.files.values().any(|file| self.chunks.lacking(file).is_some())
     }
 
     pub(super) fn state_file(&self, group: RaftGroupId) -> Result<&File, Error> {
-        self.find(&File { group: group.0, ..File::default() })
+        self.stored(&File { group: group.0, ..File::default() })
     }
 
     pub(super) fn local_file(&self, group: RaftGroupId, local: &LocalFile) -> Result<&File, Error> {
-        let file = self.find(&File::local(group, local))?;
-        let is_same = (file.len(), file.crc()) == (local.len, local.crc);
+        let file = self.stored(&File::local(group, local))?;
+        let is_same = file.extents.is_empty() || (file.len(), file.crc()) == (local.len, local.crc);
         if is_same { Ok(file) } else { Err(self.damaged(file, "the manifest lists other bytes")) }
     }
 
     pub(super) fn remote_file(&self, group: RaftGroupId, kind: Kind, segment: &RemoteSegment) -> Result<&File, Error> {
-        let file = self.find(&File::new(group, kind, segment.base..segment.end))?;
-        let is_same = file.summary_hash[..] == segment.summary_hash.0;
+        let file = self.stored(&File::new(group, kind, segment.base..segment.end))?;
+        let is_same = file.extents.is_empty() || file.summary_hash[..] == segment.summary_hash.0;
         if is_same { Ok(file) } else { Err(self.damaged(file, "the manifest lists other bytes")) }
     }
 
-    /// Returns the next extent of `reads`, which is this one of `file`.
-    pub(super) async fn extent(
-        &self,
-        io: &mut Io<'_>,
-        reads: &mut Reads<'_>,
-        file: &File,
-        extent: &Extent,
-    ) -> Result<Bytes, Error> {
-        let problem = match reads.next(io).await {
-            Ok(output) if extent.matches(&output.bytes) => return Ok(output.bytes),
-            Ok(_) => "damaged",
-            Err(Failure::Missing) => "missing",
-            Err(failure) => return Err(failure.into()),
-        };
-        Err(self.damaged(file, &format!("the object {} is {problem}", extent.chunk().under(CHUNKS))))
+    pub(super) fn reader(&self, bad: &BadExtents, files: &[&File]) -> ExtentReader {
+        ExtentReader::new(&self.chunks, bad, files.iter().flat_map(|file| &file.extents).copied().collect())
     }
 
-    /// Returns the next file of `reads`, and skips all its extents even if one is damaged.
-    pub(super) async fn whole(&self, io: &mut Io<'_>, reads: &mut Reads<'_>, file: &File) -> Result<Bytes, Error> {
-        let mut whole = Ok(BytesMut::new());
-        for extent in &file.extents {
-            match (self.extent(io, reads, file, extent).await, &mut whole) {
-                (Ok(bytes), Ok(whole)) => whole.extend_from_slice(&bytes),
-                (Err(error), Ok(_)) => whole = Err(error),
-                (_, Err(_)) => {}
-            }
+    /// Reads files only to find their bad extents.
+    pub(super) async fn check(&self, io: &mut Io<'_>, bad: &mut BadExtents, files: &[&File]) -> Result<(), Error> {
+        let total = files.iter().map(|file| file.len()).sum();
+        let mut done = 0;
+        let mut reader = self.reader(bad, files);
+        for extent in files.iter().flat_map(|file| &file.extents) {
+            _ = reader.next(io, bad).await?;
+            done += u64::from(extent.len);
+            io.host.report(Progress::Bytes(done, total));
         }
-        whole.map(BytesMut::freeze)
+        Ok(())
     }
 
-    /// Returns the reads of the state blobs of these Raft groups, for [`Self::next_log`].
-    pub(super) fn state_reads<'a>(&'a self, groups: impl Iterator<Item = RaftGroupId> + 'a) -> Reads<'a> {
-        reads_of(groups.filter_map(|group| self.state_file(group).ok()))
+    /// Returns the state blobs of these Raft groups, for [`Self::next_log`].
+    pub(super) fn state_reader(&self, bad: &BadExtents, groups: &[RaftGroupId]) -> ExtentReader {
+        let partitions = groups.iter().filter(|group| **group != RaftGroupId::CONTROLLER);
+        let files: Vec<&File> = partitions.filter_map(|group| self.state_file(*group).ok()).collect();
+        self.reader(bad, &files)
     }
 
+    /// Returns the log of the next Raft group of `states`, or else the reason why the backup lacks its state.
     pub(super) async fn next_log(
         &self,
         io: &mut Io<'_>,
-        reads: &mut Reads<'_>,
+        bad: &mut BadExtents,
+        states: &mut ExtentReader,
         group: RaftGroupId,
-    ) -> Result<PortableLog, Error> {
+    ) -> Result<Result<PortableLog, String>, Error> {
+        if self.omitted.contains_key(&group) {
+            return Ok(Err(NOT_COPIED.to_owned()));
+        }
+        let blob = match group {
+            RaftGroupId::CONTROLLER => Ok(self.controller.clone()),
+            _ => self.next_blob(io, bad, states, group).await?,
+        };
+        match blob {
+            Ok(blob) => self.decode_log(group, blob).map(Ok),
+            Err(problem) => Ok(Err(problem)),
+        }
+    }
+
+    async fn next_blob(
+        &self,
+        io: &mut Io<'_>,
+        bad: &mut BadExtents,
+        states: &mut ExtentReader,
+        group: RaftGroupId,
+    ) -> Result<Result<Bytes, String>, Error> {
         let file = self.state_file(group)?;
-        let blob = self.whole(io, reads, file).await?;
-        let manifest = self.pins.get(&group).and_then(|pin| log::Manifest::decode(pin.manifest.clone()).ok());
-        let manifest = manifest.ok_or_else(|| self.damaged(file, "the manifest omits it"))?;
+        // A blob that the first node of a restore has lost must stay lost, even if this node could correct it.
+        let was_bad = bad.problem_in(file).is_some();
+        let blob = states.whole(io, bad, file).await?;
+        let Some(problem) = bad.problem_in(file) else { return Ok(Ok(blob)) };
+        let corrected =
+            if was_bad { None } else { self.log_manifest(group).and_then(|it| PortableLog::correct(&blob, &it)) };
+        let Some(corrected) = corrected else { return Ok(Err(problem.to_owned())) };
+        bad.set_corrected(file);
+        Ok(Ok(corrected))
+    }
+
+    fn log_manifest(&self, group: RaftGroupId) -> Option<log::Manifest> {
+        log::Manifest::decode(self.pins.get(&group)?.manifest.clone()).ok()
+    }
+
+    fn decode_log(&self, group: RaftGroupId, blob: Bytes) -> Result<PortableLog, Error> {
+        let file = self.state_file(group)?;
+        let manifest = self.log_manifest(group).ok_or_else(|| self.damaged(file, "the manifest omits it"))?;
         PortableLog::decode(blob, &manifest).map_err(|why| self.damaged(file, why))
     }
 
-    pub(super) async fn log(&self, io: &mut Io<'_>, group: RaftGroupId) -> Result<PortableLog, Error> {
-        self.next_log(io, &mut self.state_reads([group].into_iter()), group).await
+    /// Returns a partition's offsets at the cut, unless the backup omits it.
+    pub(super) fn offsets(&self, group: RaftGroupId) -> Option<Range<Offset>> {
+        self.log_manifest(group).map(|manifest| manifest.log_start..manifest.next_offset)
     }
-
-    /// Reads and checks everything that a restore needs, and returns each problem.
-    ///
-    /// # Errors
-    /// If a request to the store fails.
-    pub async fn verify(&self, host: &mut dyn Host) -> Result<Vec<Error>, Error> {
-        let io = &mut Io::new(host);
-        let mut found: Vec<Result<&File, Error>> = Vec::new();
-        let mut reads = self.state_reads(self.groups());
-        for group in self.groups() {
-            let log = self.next_log(io, &mut reads, group).await;
-            match log.and_then(|mut log| decode_machine(group, log.state()).map(|_| log)) {
-                Ok(log) => {
-                    found.extend(log.files().map(|file| self.local_file(group, &file)));
-                    for (_, segment) in log.remote_segments() {
-                        let kinds = [Kind::RemoteSegment, Kind::RemoteSummary];
-                        found.extend(kinds.map(|kind| self.remote_file(group, kind, &segment)));
-                    }
-                }
-                Err(error @ Error::Damaged(_)) => found.push(Err(error)),
-                Err(error) => return Err(error),
-            }
-        }
-        let mut problems: Vec<Error> = found.iter().filter_map(|file| file.clone().err()).collect();
-        let files = || found.iter().flatten().copied();
-        let total = files().map(File::len).sum();
-        let mut done = 0;
-        let mut reads = reads_of(files());
-        for file in files() {
-            for extent in &file.extents {
-                match self.extent(io, &mut reads, file, extent).await {
-                    Ok(_) => {}
-                    Err(error @ Error::Damaged(_)) => problems.push(error),
-                    Err(error) => return Err(error),
-                }
-                done += u64::from(extent.len);
-                io.host.report(Progress::Bytes(done, total));
-            }
-        }
-        Ok(problems)
-    }
-}
-
-pub(super) fn reads_of<'a>(files: impl Iterator<Item = &'a File> + 'a) -> Reads<'a> {
-    Reads::new(files.flat_map(|file| &file.extents).map(Extent::get))
 }

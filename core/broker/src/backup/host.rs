@@ -33,6 +33,8 @@ pub enum Op {
     Read(FileId, u64, u32),
     /// Makes the content of such a file durable.
     Sync(FileId),
+    /// Removes all such files, except that it replaces these with durable new copies of up to so many bytes.
+    Recopy(Vec<(FileId, u64)>),
 }
 
 /// The result of a successful [`Op`].

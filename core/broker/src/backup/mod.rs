@@ -8,30 +8,42 @@
 //!
 //! - `create` makes a backup: `cut` finds the instant, `copier` copies what is not `reusable`, and `packer` stores it.
 //! - `format` has the names and formats of the objects, `catalog` lists them, and `prune` deletes them.
-//! - `contents` opens and verifies a backup.
-//! - `restore` writes a data directory, and `records` reads the committed records of one topic.
+//! - `contents` opens a backup, `extents` and `batches` read it past any damage, and `verify` reads all of it.
+//! - `restore` writes a data directory from the logs of `partitions`, and `salvage` rewrites their damaged segments.
+//! - `records` reads the committed records of one topic.
 
+mod batches;
 mod catalog;
 mod contents;
+mod coordinators;
 mod copier;
 mod create;
 mod cut;
 mod damage;
 mod destination;
 mod directory;
+mod download;
 mod draft;
+mod extents;
 mod format;
 mod host;
 mod ids;
+mod loss;
 mod missing;
 mod pace;
 mod packer;
+mod partitions;
+mod positions;
 mod prune;
 mod records;
 mod restore;
 mod retries;
 mod reusable;
+mod salvage;
+mod segments;
 mod token;
+mod upload;
+mod verify;
 
 use std::fmt;
 
@@ -41,10 +53,11 @@ pub use create::{CreateOptions, Created, Excludes, create};
 pub use destination::Destination;
 pub use format::{BackupId, Summary};
 pub use host::{Done, Failure, Host, Next, Op, Output, Progress};
+pub use loss::{Loss, LossKind};
 pub use missing::Missing;
 pub use prune::{Pruned, prune};
 pub use records::TopicReader;
-pub use restore::Restore;
+pub use restore::{Restore, RestoreOptions, Restored};
 pub use token::Token;
 
 use crate::time::Duration;

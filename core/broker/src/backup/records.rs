@@ -3,17 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
-use bytes::BytesMut;
-
 use super::Error;
-use super::contents::{Backup, decode_machine, describe, reads_of};
+use super::batches::{Batches, Found};
+use super::contents::{Backup, decode_machine, describe};
+use super::extents::BadExtents;
 use super::format::{File, Kind};
 use super::host::{Host, Io};
+use super::loss::{Loss as PartitionLoss, LossKind};
+use super::segments::{Recovered, Segments};
 use crate::controller::command::TopicKind;
 use crate::coordinator::transactions::metadata::State;
-use crate::id::{FileKind, Offset, ProducerId, RaftGroupId};
-use crate::kafka::batch::{Check, Damage, Header, StoredView, views};
-use crate::log::{AbortedTxn, IndexFile, PortableLog};
+use crate::id::{Offset, ProducerId, RaftGroupId};
+use crate::kafka::batch::StoredView;
+use crate::log::{AbortedTxn, PortableLog};
 use crate::partition::producers::Producers;
 use crate::remote_segments::restore::{Cause, Committed, Loss};
 use crate::remote_segments::summary::Summary;
@@ -26,6 +28,8 @@ type Emit<'a> = &'a mut dyn FnMut(Result<Committed, Loss>) -> ControlFlow<()>;
 pub struct TopicReader {
     /// The transactions whose commit was decided at the cut, although a partition may lack the marker.
     committing: BTreeSet<(RaftGroupId, ProducerId)>,
+    /// The transaction coordinators that the backup lacks. Their open transactions count as aborted.
+    pub lost_coordinators: Vec<PartitionLoss>,
 }
 
 /// Decides which batches of a partition are committed.
@@ -35,9 +39,14 @@ struct Outcomes<'a> {
     producers: Option<&'a Producers>,
     /// The offset of each abort marker, by the producer and the first offset of its transaction.
     aborted: BTreeMap<(ProducerId, Offset), Offset>,
+    recovered: Recovered,
 }
 
 impl Outcomes<'_> {
+    fn add_aborted(&mut self, aborted: &[AbortedTxn]) {
+        self.aborted.extend(aborted.iter().map(|it| ((it.producer, it.first_offset), it.marker_offset)));
+    }
+
     fn is_committed(&self, batch: &StoredView) -> bool {
         let (Some(producer), true) = (batch.producer_id(), batch.header().is_transactional()) else {
             return !batch.header().is_control();
@@ -49,34 +58,60 @@ impl Outcomes<'_> {
         let is_decided = !is_open || self.reader.committing.contains(&(self.group, producer));
         !batch.header().is_control() && !is_aborted && is_decided
     }
+
+    /// Returns the committed records of a batch, or why they are unknown. `lost_summary` is the problem of the remote
+    /// segment's summary, which has its aborted transactions.
+    fn records(&self, batch: &StoredView, lost_summary: Option<&str>) -> Result<Committed, String> {
+        let compression = batch.header().compression;
+        if !self.is_committed(batch) {
+            return Ok(Committed { compression, records: Vec::new() });
+        }
+        if let Some(problem) = self.recovered.problem_of(batch) {
+            return Err(problem);
+        }
+        match lost_summary {
+            Some(problem) if batch.header().is_transactional() => Err(problem.to_owned()),
+            _ => Ok(Committed { compression, records: batch.records().map_err(|damage| damage.to_string())? }),
+        }
+    }
 }
 
 impl TopicReader {
     /// Reads the state of the transaction coordinators.
     ///
     /// # Errors
-    /// If that state is damaged, or the store fails.
+    /// If the store fails.
     pub async fn open(host: &mut dyn Host, backup: &Backup) -> Result<Self, Error> {
         let io = &mut Io::new(host);
+        let bad = &mut BadExtents::default();
         let topics = backup.image.topics().values().filter(|topic| topic.kind == TopicKind::Transactions);
-        let groups = topics.flat_map(|topic| &topic.partitions).map(|partition| partition.group);
-        let mut reads = backup.state_reads(groups.clone());
-        let mut committing = BTreeSet::new();
+        let groups: Vec<_> = topics.flat_map(|topic| &topic.partitions).map(|partition| partition.group).collect();
+        let mut states = backup.state_reader(bad, &groups);
+        let mut reader = Self { committing: BTreeSet::new(), lost_coordinators: Vec::new() };
         for group in groups {
-            let machine = decode_machine(group, backup.next_log(io, &mut reads, group).await?.state())?;
+            let mut log = match backup.next_log(io, bad, &mut states, group).await? {
+                Ok(log) => log,
+                Err(problem) => {
+                    let kind = LossKind::State(problem);
+                    reader.lost_coordinators.push(PartitionLoss::new(&backup.image, group, Range::default(), kind));
+                    continue;
+                }
+            };
+            let machine = decode_machine(group, log.state())?;
             for (_, transaction) in machine.transactions().into_iter().flat_map(|table| table.iter()) {
                 if transaction.metadata.state == State::PrepareCommit {
-                    committing.extend(transaction.partitions.keys().map(|it| (*it, transaction.metadata.owner().id)));
+                    let producer = transaction.metadata.owner().id;
+                    reader.committing.extend(transaction.partitions.keys().map(|it| (*it, producer)));
                 }
             }
         }
-        Ok(Self { committing })
+        Ok(reader)
     }
 
-    /// Emits the committed records of a partition. A damaged segment is a loss from the damage to its end.
+    /// Emits the committed records of a partition, and the offsets that cannot be read.
     ///
     /// # Errors
-    /// If the partition's state or its aborted transactions are damaged, or the store fails.
+    /// If the store fails.
     pub async fn read(
         &self,
         host: &mut dyn Host,
@@ -85,93 +120,89 @@ impl TopicReader {
         emit: Emit<'_>,
     ) -> Result<(), Error> {
         let io = &mut Io::new(host);
-        let mut log = backup.log(io, group).await?;
-        let machine = decode_machine(group, log.state())?;
-        let aborted = aborted(io, backup, group, &log).await?;
-        let aborted = aborted.iter().map(|it| ((it.producer, it.first_offset), it.marker_offset)).collect();
-        let outcomes = Outcomes { reader: self, group, producers: machine.producers(), aborted };
-        let remote = log.remote_segments().map(|(_, it)| (it.end, backup.remote_file(group, Kind::RemoteSegment, &it)));
-        let local = log.files().filter(|file| file.id.kind() == FileKind::Segment);
-        let mut offsets = log.offsets();
-        for (end, file) in remote.chain(local.map(|it| (it.offsets.end, backup.local_file(group, &it)))) {
-            let result = match file {
-                Ok(file) => read_segment(io, backup, file, &outcomes, &mut offsets, emit).await,
-                Err(error) => Err(error),
-            };
-            io.forget_reads();
-            let flow = match result {
-                Err(Error::Damaged(text)) => {
-                    emit(Err(Loss { offsets: offsets.start..end, cause: Cause::Backup(text) }))
-                }
-                result => result?,
-            };
-            if flow.is_break() {
-                break;
+        let bad = &mut BadExtents::default();
+        let mut states = backup.state_reader(bad, &[group]);
+        let mut log = match backup.next_log(io, bad, &mut states, group).await? {
+            Ok(log) => log,
+            Err(problem) => {
+                _ = emit(Err(Loss {
+                    offsets: backup.offsets(group).unwrap_or_default(),
+                    cause: Cause::Backup(problem),
+                }));
+                return Ok(());
             }
-            offsets.start = offsets.start.max(end);
+        };
+        let machine = decode_machine(group, log.state())?;
+        let producers = machine.producers();
+        let mut outcomes =
+            Outcomes { reader: self, group, producers, aborted: BTreeMap::new(), recovered: Recovered::default() };
+        let mut files = read_summaries(io, backup, bad, &log, &mut outcomes).await?;
+        let segments = Segments::new(backup, group, &log, false);
+        for segment in &segments.all {
+            outcomes.add_aborted(&segments.aborted(io, bad, segment).await?.unwrap_or_default());
+            files.push((backup.local_file(group, &segment.batches)?, None));
+        }
+        let recovered = segments.recover_aborted(io, bad).await?;
+        outcomes.add_aborted(&recovered.aborted);
+        outcomes.recovered = recovered;
+
+        let mut unread = log.offsets();
+        for (file, lost_summary) in files {
+            let mut batches = Batches::new(file, backup.reader(bad, &[file]));
+            while let Some(found) = batches.next(io, bad).await? {
+                let (offsets, result) = match found {
+                    Found::Batch(batch) => {
+                        let offsets = batch.base_offset()..Offset(batch.last_offset().0 + 1);
+                        (offsets, outcomes.records(&batch, lost_summary.as_deref()))
+                    }
+                    Found::Gap(offsets, problem) => (offsets, Err(problem)),
+                };
+                // Segments can overlap, and can begin below the log start offset.
+                let offsets = offsets.start.max(unread.start)..offsets.end.min(unread.end);
+                unread.start = unread.start.max(offsets.end);
+                if emit_within(emit, offsets, result).is_break() {
+                    return Ok(());
+                }
+            }
         }
         Ok(())
     }
 }
 
-/// Returns every aborted transaction of a log.
-async fn aborted(
+/// Adds the aborted transactions of the remote segments. Returns their files, each with the problem of its summary.
+async fn read_summaries<'a>(
     io: &mut Io<'_>,
-    backup: &Backup,
-    group: RaftGroupId,
+    backup: &'a Backup,
+    bad: &mut BadExtents,
     log: &PortableLog,
-) -> Result<Vec<AbortedTxn>, Error> {
-    let summaries =
-        log.remote_segments().map(|(_, it)| (Some(it), backup.remote_file(group, Kind::RemoteSummary, &it)));
-    let indexes = log.files().filter(|file| file.has_aborts && file.id.kind() == FileKind::SegmentIndex);
-    let files = summaries.chain(indexes.map(|it| (None, backup.local_file(group, &it))));
-    let files = files.map(|(segment, file)| Ok((segment, file?))).collect::<Result<Vec<_>, Error>>()?;
-    let mut reads = reads_of(files.iter().map(|(_, file)| *file));
-    let mut aborted = log.active_aborts().to_vec();
-    for (segment, file) in &files {
-        let bytes = backup.whole(io, &mut reads, file).await?;
-        let index = match segment {
-            Some(segment) => Summary::decode(bytes, segment.summary_hash).map(|summary| summary.index).ok(),
-            None => IndexFile::parse(bytes).ok(),
-        };
-        let invalid = || Error::Damaged(format!("{} is invalid", describe(&backup.image, file)));
-        aborted.extend(index.ok_or_else(invalid)?.aborted);
+    outcomes: &mut Outcomes<'_>,
+) -> Result<Vec<(&'a File, Option<String>)>, Error> {
+    let mut summaries = Vec::new();
+    for (_, segment) in log.remote_segments() {
+        summaries.push(backup.remote_file(outcomes.group, Kind::RemoteSummary, &segment)?);
     }
-    Ok(aborted)
+    let mut reader = backup.reader(bad, &summaries);
+    let mut files = Vec::new();
+    for ((_, segment), file) in log.remote_segments().zip(summaries) {
+        let bytes = reader.whole(io, bad, file).await?;
+        let problem = bad.problem_in(file).map(str::to_owned);
+        if problem.is_none() {
+            let invalid = |_| Error::Damaged(format!("{} is invalid", describe(&backup.image, file)));
+            outcomes.add_aborted(Summary::decode(bytes, segment.summary_hash).map_err(invalid)?.aborted());
+        }
+        files.push((backup.remote_file(outcomes.group, Kind::RemoteSegment, &segment)?, problem));
+    }
+    Ok(files)
 }
 
-/// Emits the records of a segment that lie in `offsets`, and removes them from it.
-async fn read_segment(
-    io: &mut Io<'_>,
-    backup: &Backup,
-    file: &File,
-    outcomes: &Outcomes<'_>,
-    offsets: &mut Range<Offset>,
-    emit: Emit<'_>,
-) -> Result<ControlFlow<()>, Error> {
-    let invalid = |damage: Damage| Error::Damaged(format!("{}: {damage}", describe(&backup.image, file)));
-    let mut reads = reads_of([file].into_iter());
-    let mut buffer = BytesMut::new();
-    for extent in &file.extents {
-        buffer.extend_from_slice(&backup.extent(io, &mut reads, file, extent).await?);
-        loop {
-            let len = match Header::read(&buffer).map(|header| header.total_bytes()) {
-                Ok(len) if len <= buffer.len() => len,
-                Ok(_) | Err(Damage::Short) => break,
-                Err(damage) => return Err(invalid(damage)),
-            };
-            for batch in views(buffer.split_to(len).freeze(), Check::Crc) {
-                let batch = batch.map_err(invalid)?;
-                let mut records =
-                    if outcomes.is_committed(&batch) { batch.records() } else { Ok(Vec::new()) }.map_err(invalid)?;
-                records.retain(|record| offsets.contains(&record.offset));
-                offsets.start = offsets.start.max(Offset(batch.last_offset().0.saturating_add(1)));
-                let compression = batch.header().compression;
-                if !records.is_empty() && emit(Ok(Committed { compression, records })).is_break() {
-                    return Ok(ControlFlow::Break(()));
-                }
-            }
+/// Emits the records that lie in `offsets`, or the loss of these.
+fn emit_within(emit: Emit<'_>, offsets: Range<Offset>, result: Result<Committed, String>) -> ControlFlow<()> {
+    match result {
+        Ok(mut committed) => {
+            committed.records.retain(|record| offsets.contains(&record.offset));
+            if committed.records.is_empty() { ControlFlow::Continue(()) } else { emit(Ok(committed)) }
         }
+        Err(_) if offsets.is_empty() => ControlFlow::Continue(()),
+        Err(problem) => emit(Err(Loss { offsets, cause: Cause::Backup(problem) })),
     }
-    if buffer.is_empty() { Ok(ControlFlow::Continue(())) } else { Err(invalid(Damage::Short)) }
 }

@@ -1,43 +1,52 @@
 //! Writes the data directory of one node of a restored cluster, and the cluster's remote objects.
 //!
-//! All replicas of a Raft group begin with the same checkpoint. The files depend only on the token, so a repeated
-//! command keeps what has the right CRC.
+//! All replicas of a Raft group must begin with the same records, although each node reads the store by itself. The
+//! first node therefore decides what is lost, and the token names it. A node that would lose anything else fails.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
 
-use bytes::{Bytes, BytesMut};
 use tidelog_protocol::restored::RestoredCluster;
 
 use super::Error;
-use super::contents::{Backup, decode_machine, describe, reads_of, remote_prefix};
+use super::contents::{Backup, decode_machine};
 use super::directory;
-use super::format::{Extent, File, Kind};
-use super::host::{Host, Io, Op, Progress, Reads};
+use super::download::Writer;
+use super::extents::BadExtents;
+use super::format::Kind;
+use super::host::{Host, Io};
 use super::ids::{first_term, skip_epochs};
+use super::loss::{Loss, LossKind};
+use super::partitions::{Partitions, Use};
 use super::token::Token;
+use super::upload::Uploader;
 use crate::controller::image::Image;
 use crate::controller::move_queries::Owner;
 use crate::controller::restore;
 use crate::formation::BootstrapRecord;
-use crate::id::{ClusterId, DirectoryId, FileId, FileIds, Index, NodeId, RaftGroupId};
+use crate::id::{DirectoryId, FileIds, Index, NodeId, RaftGroupId};
 use crate::journal::Mark;
-use crate::log::RemoteSegment;
-use crate::object_store::{StoreCommand, names};
+use crate::log::PortableLog;
 use crate::partition::state_machine::ReplicatedState;
 use crate::raft::Conf;
-use crate::remote_segments::summary::Summary;
 use crate::replica::CheckpointBody;
 use crate::rng::mix;
+use crate::time::Timestamp;
 
-/// The remote segments whose summaries are read and written at once.
-const REMOTE_BATCH: usize = 16;
+/// The applied index of a partition that the backup omits. Other partitions reject a coordinator's transactions unless
+/// its index has passed those of its earlier ones.
+const OMITTED_INDEX: Index = Index(1 << 40);
 
 /// The restore of one node.
 #[derive(Debug)]
 pub struct Restore<'a> {
     backup: &'a Backup,
+    token: Token,
     node: NodeId,
     cluster: RestoredCluster,
+    excluded: BTreeSet<RaftGroupId>,
+    /// Whether the restored cluster has segments that are only in its object store.
+    pub has_remote_segments: bool,
     /// The metadata of the restored cluster.
     pub image: Box<Image>,
     /// Its id and its founders.
@@ -46,11 +55,27 @@ pub struct Restore<'a> {
     pub directory: DirectoryId,
 }
 
-/// An extent that belongs at a position of a local file.
-type Piece<'a> = (FileId, u64, &'a File, &'a Extent);
+/// The circumstances of [`Restore::write`].
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreOptions {
+    /// Whether this node has made the token. The token of another node shows the consent to its losses.
+    pub is_first: bool,
+    /// Whether the directory may have files of an interrupted restore.
+    pub is_repeated: bool,
+    /// Whether this node writes the remote segments. The first one must.
+    pub has_remote_store: bool,
+}
 
-/// A remote segment, with the start of its objects' names.
-type Remote<'a> = (String, RemoteSegment, &'a File, &'a File);
+/// A node whose files are durable.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    /// The token for the other nodes.
+    pub token: Token,
+    /// What the cluster lacks. A node with a decided token may know only of the losses of its own partitions.
+    pub losses: Vec<Loss>,
+    /// The size of the node's files in the backup.
+    pub bytes: u64,
+}
 
 impl<'a> Restore<'a> {
     /// The boot counter that the data directory must record.
@@ -67,10 +92,19 @@ impl<'a> Restore<'a> {
             return None;
         }
         let directory = *nodes.get(&node)?;
+        let mut excluded = BTreeSet::new();
+        for topic in token.excluded(backup) {
+            excluded.extend(topic.partitions.iter().map(|partition| partition.group));
+        }
+        let mut files = backup.files.values().filter(|file| !excluded.contains(&RaftGroupId(file.group)));
+        let has_remote_segments = files.any(|file| file.kind() == Kind::RemoteSegment);
         let mut image = backup.image.clone();
         let cluster = RestoredCluster::new(image.cluster(), token.random);
-        let bootstrap = restore::rewrite(&mut image, cluster, &nodes, backup.has_remote_segments());
-        Some(Self { backup, node, cluster, image, bootstrap, directory })
+        let bootstrap = restore::rewrite(&mut image, cluster, &nodes, has_remote_segments);
+        let summary = &backup.summary;
+        image.backups.restart(image.level(), (summary.missing_partitions == 0).then_some(Timestamp(summary.time_ms)));
+        let token = token.clone();
+        Some(Self { backup, token, node, cluster, excluded, has_remote_segments, image, bootstrap, directory })
     }
 
     /// Returns the initial Raft configuration of a group, if this node is in it.
@@ -82,166 +116,150 @@ impl<'a> Restore<'a> {
         members.iter().any(|member| member.0 == self.node).then(|| Conf::of(&members))
     }
 
-    /// Checks that the store lists every chunk of the node, without reading the segments.
+    /// Writes and syncs the node's files and the remote segments.
     ///
     /// # Errors
-    /// If a chunk is missing.
-    pub fn check(&self) -> Result<(), Error> {
-        let own = self.backup.files.values().filter(|file| self.conf(RaftGroupId(file.group)).is_some());
-        own.into_iter().try_for_each(|file| self.backup.find(file).map(drop))
-    }
-
-    /// Writes and syncs the node's files, and returns their size. With `is_repeated`, some may exist.
-    ///
-    /// # Errors
-    /// If the backup is damaged, or the store or the disk fails.
-    pub async fn write_directory(&self, host: &mut dyn Host, is_repeated: bool) -> Result<u64, Error> {
+    /// [`Error::Damaged`] names all that would be lost without consent. Other errors mean that a store or the disk has
+    /// failed.
+    pub async fn write(&self, host: &mut dyn Host, options: RestoreOptions) -> Result<Restored, Error> {
         let io = &mut Io::new(host);
         let backup = self.backup;
-        let mut ids = FileIds::new(directory::BOOT);
+        let agreed = self.token.lost.as_ref().map(|lost| BadExtents::at(&backup.files, lost));
+        let lacks_consent = options.is_first && agreed.as_ref().is_some_and(|agreed| agreed.count() == 0);
         let version = self.image.level().formats().checkpoint;
-        let own = || backup.groups().filter_map(|group| Some((group, self.conf(group)?)));
-        let mut reads = backup.state_reads(own().map(|(group, _)| group));
-        let applied_term = first_term(backup, self.cluster);
+        let writer = Writer::new(FileIds::new(directory::BOOT));
+        let bad = agreed.clone().unwrap_or_default();
+        let partitions = &mut Partitions::new(backup, version, &self.excluded, bad, writer);
+        partitions.uploader = self.uploader(io, options).await?;
+
+        let mut groups = partitions.in_order();
+        let (own, others): (Vec<_>, Vec<_>) = groups.iter().partition(|group| self.conf(**group).is_some());
+        let bytes = partitions.download(io, &own, options.is_repeated).await?;
+        // The first node reads the files of the others only to decide the losses, or to name all of them.
+        let expects_losses = partitions.bad.count() > 0 || needs_consent(partitions) || backup.lacks_chunks();
+        let surveys = agreed.is_none() || (lacks_consent && expects_losses);
+        if surveys {
+            partitions.check(io, &others).await?;
+        } else {
+            groups.retain(|group| self.conf(*group).is_some() || partitions.needs_state(*group));
+        }
+        let checkpoints = self.visit(io, partitions, &groups, if surveys { Use::Survey } else { Use::Ignore }).await?;
+        if lacks_consent && needs_consent(partitions) {
+            if !surveys {
+                partitions.check(io, &others).await?;
+                self.visit(io, partitions, &others, Use::Survey).await?;
+            }
+            return Err(self.refusal(partitions));
+        }
+        agreed.iter().try_for_each(|agreed| self.require_agreed(partitions, agreed))?;
+
+        let own = (self.directory, self.image.controllers()[&self.node].replica);
+        for (file, content) in directory::build(&self.bootstrap, own, checkpoints, &mut partitions.writer.ids) {
+            partitions.writer.write(io, file, 0, content.into()).await?;
+        }
+        partitions.writer.sync(io).await?;
+        if let Some(uploader) = &mut partitions.uploader {
+            uploader.finish(io).await?;
+        }
+        let mut token = self.token.clone();
+        token.lost.get_or_insert_with(|| partitions.bad.positions(&backup.files));
+        Ok(Restored { token, losses: partitions.losses.values().flatten().cloned().collect(), bytes })
+    }
+
+    /// Returns `None` if this node has no remote segments to write.
+    async fn uploader(&self, io: &mut Io<'_>, options: RestoreOptions) -> Result<Option<Uploader<'_>>, Error> {
+        if !self.has_remote_segments || !options.has_remote_store {
+            return Ok(None);
+        }
+        let uploader = Uploader::open(io, self.backup, &self.image).await?;
+        // Once the marker exists, the cluster may be running, and what it has deleted must not return. No node runs
+        // before the losses are decided, and that needs every segment.
+        if !uploader.is_complete() || !self.token.is_decided() {
+            return Ok(Some(uploader));
+        }
+        if options.is_repeated {
+            uploader.put_marker(io).await?;
+        }
+        Ok(None)
+    }
+
+    /// Restores those of these Raft groups that the node is in, and returns their checkpoints.
+    async fn visit(
+        &self,
+        io: &mut Io<'_>,
+        partitions: &mut Partitions<'_>,
+        groups: &[RaftGroupId],
+        use_of_others: Use,
+    ) -> Result<Vec<(RaftGroupId, Mark)>, Error> {
+        let applied_term = first_term(self.backup, self.cluster);
+        let version = self.image.level().formats().checkpoint;
+        let mut states = partitions.state_reader(groups);
         let mut checkpoints = Vec::new();
-        let mut pieces = Vec::new();
-        let mut written = BTreeSet::new();
-        for (group, conf) in own() {
-            let mut log = backup.next_log(io, &mut reads, group).await?;
-            let pin = &backup.pins[&group];
-            let mut applied = Index(pin.index);
-            if group == RaftGroupId::CONTROLLER {
-                let mut machine = decode_machine(group, log.state())?;
-                machine.replicated = ReplicatedState::Controller(self.image.clone());
-                *log.state() = machine.state(version);
-                applied = self.image.applied();
-            }
-            skip_epochs(&self.image, self.cluster, group, log.state())?;
-            let (blob, manifest) = log.renumber(&mut ids);
-            io.change(Op::Write(manifest.state, 0, blob)).await?;
-            written.insert(manifest.state);
-            for local in log.files() {
-                let file = backup.local_file(group, &local)?;
-                let mut at = 0;
-                for extent in &file.extents {
-                    pieces.push((local.id, at, file, extent));
-                    at += u64::from(extent.len);
-                }
-                written.insert(local.id);
-            }
+        for &group in groups {
+            let Some(conf) = self.conf(group) else {
+                partitions.next_log(io, &mut states, group, use_of_others).await?;
+                continue;
+            };
+            let mut log = partitions.next_log(io, &mut states, group, Use::Write).await?;
+            let applied = self.rewrite_state(group, &mut log)?;
+            let (blob, manifest) = log.encode(&mut partitions.writer.ids);
+            partitions.writer.write(io, manifest.state, 0, blob).await?;
             let body = CheckpointBody { version, manifest, conf }.encode(Owner(None));
             checkpoints.push((group, Mark { applied, applied_term, body }));
         }
-        let bytes = pieces.iter().map(|(.., extent)| u64::from(extent.len)).sum();
-        if is_repeated {
-            pieces = lacking(io, &pieces).await;
-        }
-        let mut done = bytes - pieces.iter().map(|(.., extent)| u64::from(extent.len)).sum::<u64>();
-        let mut reads = Reads::new(pieces.iter().map(|(.., extent)| extent.get()));
-        for (id, at, file, extent) in &pieces {
-            let content = backup.extent(io, &mut reads, file, extent).await?;
-            io.change(Op::Write(*id, *at, content)).await?;
-            done += u64::from(extent.len);
-            io.host.report(Progress::Bytes(done, bytes));
-        }
-        let own = (self.directory, self.image.controllers()[&self.node].replica);
-        for (file, content) in directory::build(&self.bootstrap, own, checkpoints, &mut ids) {
-            io.change(Op::Write(file, 0, content.into())).await?;
-            written.insert(file);
-        }
-        io.flush().await?;
-        for file in written {
-            io.change(Op::Sync(file)).await?;
-        }
-        io.flush().await.map(|()| bytes)
+        Ok(checkpoints)
     }
 
-    /// Writes the remote segments under the new cluster's id, unless the store has them. The marker comes last, so no
-    /// broker uses the store before it is complete.
-    ///
-    /// # Errors
-    /// If the backup is damaged, or a store fails.
-    pub async fn write_remote(&self, host: &mut dyn Host) -> Result<(), Error> {
-        let io = &mut Io::new(host);
-        let backup = self.backup;
-        let cluster = self.image.cluster();
-        let prefix = format!("{cluster}/");
-        let existing: BTreeSet<String> = io.list(Op::Remote, &prefix).await?.into_iter().map(|it| it.0).collect();
-        let exists = |name: &str| name.strip_prefix(&prefix).is_some_and(|name| existing.contains(name));
-        // Once the marker exists, the cluster may be running, and what it has deleted must not return.
-        let marker = self.image.tiering().marker().map(|random| names::marker(cluster, random));
-        if marker.as_deref().is_some_and(exists) {
+    /// Gives a log the state of the restored cluster, and returns its applied index.
+    fn rewrite_state(&self, group: RaftGroupId, log: &mut PortableLog) -> Result<Index, Error> {
+        if group == RaftGroupId::CONTROLLER {
+            let mut machine = decode_machine(group, log.state())?;
+            machine.replicated = ReplicatedState::Controller(self.image.clone());
+            *log.state() = machine.state(self.image.level().formats().checkpoint);
+            return Ok(self.image.applied());
+        }
+        skip_epochs(&self.image, self.cluster, group, log.state())?;
+        Ok(self.backup.pins.get(&group).map_or(OMITTED_INDEX, |pin| Index(pin.index)))
+    }
+
+    fn refusal(&self, partitions: &Partitions<'_>) -> Error {
+        let mut text = format!("backup {} cannot be restored in full. The cluster would lack:\n", self.backup.id);
+        partitions.losses.values().for_each(|losses| list(&mut text, losses));
+        Error::Damaged(text + "Add --allow-partial to restore the rest, or choose another backup")
+    }
+
+    /// Fails if a partition both loses something and has a bad extent that the token lacks. Its other replicas could
+    /// then have other records.
+    fn require_agreed(&self, partitions: &Partitions<'_>, agreed: &BadExtents) -> Result<(), Error> {
+        let mut lines = String::new();
+        for (group, losses) in &partitions.losses {
+            let extents = self.backup.files_of(*group).flat_map(|file| &file.extents);
+            let mut problems = extents.filter(|it| agreed.problem(it).is_none()).map(|it| partitions.bad.problem(it));
+            if let Some(problem) = problems.find_map(|problem| problem) {
+                list(&mut lines, losses);
+                if losses.iter().all(|loss| loss.cause() != problem) {
+                    _ = writeln!(lines, "  and possibly more, because {problem}");
+                }
+            }
+        }
+        if lines.is_empty() {
             return Ok(());
         }
-        let remote_files = backup.files.keys().filter(|(_, kind, _)| *kind == Kind::RemoteSegment);
-        let groups: BTreeSet<RaftGroupId> = remote_files.map(|(group, ..)| RaftGroupId(*group)).collect();
-        let mut reads = backup.state_reads(groups.iter().copied());
-        let mut segments: Vec<Remote<'_>> = Vec::new();
-        for &group in &groups {
-            for (generation, segment) in backup.next_log(io, &mut reads, group).await?.remote_segments() {
-                let prefix = remote_prefix(&self.image, cluster, group, generation);
-                if !exists(&segment.summary().under(&prefix)) {
-                    let file = |kind| backup.remote_file(group, kind, &segment);
-                    segments.push((prefix, segment, file(Kind::RemoteSummary)?, file(Kind::RemoteSegment)?));
-                }
-            }
-        }
-        let total = segments.iter().map(|(_, segment, ..)| segment.bytes).sum();
-        let mut done = 0;
-        for batch in segments.chunks(REMOTE_BATCH) {
-            self.upload(io, batch).await?;
-            done += batch.iter().map(|(_, segment, ..)| segment.bytes).sum::<u64>();
-            io.host.report(Progress::Bytes(done, total));
-        }
-        for name in self.count(cluster).into_iter().chain(marker) {
-            io.flush().await?;
-            io.change(Op::Remote(StoreCommand::Put { name, bytes: Bytes::new() })).await?;
-        }
-        io.flush().await
-    }
-
-    fn count(&self, cluster: ClusterId) -> Option<String> {
-        Some(format!("{}{}", names::counter_prefix(cluster), self.image.tiering().counter.current()?))
-    }
-
-    /// Cuts segments into their original objects. A summary follows its chunks, so it shows that they exist.
-    async fn upload(&self, io: &mut Io<'_>, segments: &[Remote<'_>]) -> Result<(), Error> {
-        let backup = self.backup;
-        let mut reads = reads_of(segments.iter().flat_map(|(.., summary, batches)| [*summary, *batches]));
-        let mut summaries = Vec::new();
-        for (prefix, segment, summary_file, file) in segments {
-            let invalid = || Error::Damaged(format!("{} do not match their summary", describe(&backup.image, file)));
-            let bytes = backup.whole(io, &mut reads, summary_file).await?;
-            let summary = Summary::decode(bytes.clone(), segment.summary_hash).map_err(|_| invalid())?;
-            let mut extents = file.extents.iter();
-            let mut buffer = BytesMut::new();
-            for (object, len) in summary.chunks(segment.folder()) {
-                while (buffer.len() as u64) < len {
-                    let extent = extents.next().ok_or_else(invalid)?;
-                    buffer.extend_from_slice(&backup.extent(io, &mut reads, file, extent).await?);
-                }
-                let bytes = Some(buffer.split_to(len as usize).freeze()).filter(|it| object.holds(it));
-                let put = StoreCommand::Put { name: object.under(prefix), bytes: bytes.ok_or_else(invalid)? };
-                io.change(Op::Remote(put)).await?;
-            }
-            summaries.push(StoreCommand::Put { name: segment.summary().under(prefix), bytes });
-        }
-        io.flush().await?;
-        for put in summaries {
-            io.change(Op::Remote(put)).await?;
-        }
-        Ok(())
+        Err(Error::Damaged(format!(
+            "backup {} has damage that the token does not allow for, so this node would differ from the others. It \
+             would lack:\n{lines}Make these objects readable, and repeat the command. Otherwise, restore the first \
+             node again in an empty directory with --allow-partial, and all others with its new token",
+            self.backup.id
+        )))
     }
 }
 
-/// Returns the pieces that an interrupted restore has not written.
-async fn lacking<'a>(io: &mut Io<'_>, pieces: &[Piece<'a>]) -> Vec<Piece<'a>> {
-    let mut reads = Reads::new(pieces.iter().map(|(id, at, _, extent)| Op::Read(*id, *at, extent.len)));
-    let mut lacking = Vec::new();
-    for piece in pieces {
-        if !reads.next(io).await.is_ok_and(|output| piece.3.matches(&output.bytes)) {
-            lacking.push(*piece);
-        }
+fn needs_consent(partitions: &Partitions<'_>) -> bool {
+    partitions.losses.values().flatten().any(|loss| loss.kind != LossKind::Excluded)
+}
+
+fn list(text: &mut String, losses: &[Loss]) {
+    for loss in losses.iter().filter(|loss| loss.kind != LossKind::Excluded) {
+        _ = writeln!(text, "  {loss}");
     }
-    lacking
 }

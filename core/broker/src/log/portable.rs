@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::aborted::AbortedTxn;
 use super::manifest::{Manifest, State};
+use super::parity;
 use super::remote::RemoteSegment;
 use super::segment::Index;
 use crate::id::{self, FileId, FileIds, FileKind, Offset};
@@ -18,15 +19,30 @@ pub(crate) struct LocalFile {
     pub(crate) offsets: Range<Offset>,
     pub(crate) len: u64,
     pub(crate) crc: u32,
-    /// Whether the segment has abort markers.
-    pub(crate) has_aborts: bool,
+}
+
+/// A segment that is in the data directory.
+#[derive(Clone, Debug)]
+pub(crate) struct LocalSegment {
+    pub(crate) batches: LocalFile,
+    /// Absent while the segment is active.
+    pub(crate) index: Option<LocalFile>,
+    /// The lowest first offset of the transactions whose abort markers it has.
+    pub(crate) earliest_aborted: Option<Offset>,
+    /// These transactions, unless they are in the index file.
+    pub(crate) unindexed_aborts: Vec<AbortedTxn>,
 }
 
 /// A log in which each segment is only in one tier.
 #[derive(Debug)]
-pub(crate) struct PortableLog(State);
+pub(crate) struct PortableLog(pub(super) State);
 
 impl PortableLog {
+    /// Returns the original of a damaged state blob, if its parity can correct it.
+    pub(crate) fn correct(blob: &[u8], manifest: &Manifest) -> Option<Bytes> {
+        parity::correct(blob, manifest.state_crc)
+    }
+
     pub(crate) fn decode(blob: Bytes, manifest: &Manifest) -> Result<Self, &'static str> {
         let mut state = State::decode(blob, manifest)?;
         // A backup has no bulk files, so a restored map would point to batches that do not exist.
@@ -54,15 +70,22 @@ impl PortableLog {
         &mut self.0.extra
     }
 
-    /// Returns the files in the order of their offsets.
-    pub(crate) fn files(&self) -> impl Iterator<Item = LocalFile> {
-        self.0.segments.iter().flat_map(|segment| {
-            let offsets = segment.base..segment.next;
-            let has_aborts = segment.aborts.count > 0;
-            let batches = segment.file.map(|file| (file, segment.len, segment.crc));
-            let files = batches.into_iter().chain(segment.companions().map(|it| (it.file, it.len, it.crc)));
-            files.map(move |(id, len, crc)| LocalFile { id, offsets: offsets.clone(), len, crc, has_aborts })
+    /// Returns the local segments in the order of their offsets.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = LocalSegment> {
+        self.0.segments.iter().map(|segment| {
+            let local = |id, len, crc| LocalFile { id, offsets: segment.base..segment.next, len, crc };
+            LocalSegment {
+                batches: local(segment.file.expect("a state blob names each file"), segment.len, segment.crc),
+                index: segment.companions().next().map(|it| local(it.file, it.len, it.crc)),
+                earliest_aborted: segment.aborts.earliest,
+                unindexed_aborts: segment.aborts.entries.clone(),
+            }
         })
+    }
+
+    /// Returns their files.
+    pub(crate) fn files(&self) -> impl Iterator<Item = LocalFile> {
+        self.segments().flat_map(|segment| [segment.batches].into_iter().chain(segment.index))
     }
 
     /// Returns the remote segments that have objects, each with its generation.
@@ -71,19 +94,19 @@ impl PortableLog {
         self.0.remote.above(self.0.log_start).filter(|it| !it.is_lost()).map(move |it| (generation, *it))
     }
 
-    /// Returns the aborted transactions that no index file has yet.
-    pub(crate) fn active_aborts(&self) -> &[AbortedTxn] {
-        self.0.segments.back().map_or(&[], |last| &last.aborts.entries)
-    }
-
-    /// Gives all files new ids, and returns the state blob with its manifest.
-    pub(crate) fn renumber(&mut self, ids: &mut FileIds) -> (Bytes, Manifest) {
+    /// Gives the files new ids, in the order of [`Self::files`].
+    pub(crate) fn set_files(&mut self, ids: &[FileId]) {
+        let mut ids = ids.iter().copied();
         for segment in &mut self.0.segments {
-            segment.file = Some(ids.mint(FileKind::Segment));
+            segment.file = ids.next();
             if let Index::File(index) = &mut segment.index {
-                index.file = ids.mint(FileKind::SegmentIndex);
+                index.file = ids.next().expect("each file has an id");
             }
         }
+    }
+
+    /// Returns the state blob with its manifest.
+    pub(crate) fn encode(&self, ids: &mut FileIds) -> (Bytes, Manifest) {
         let blob = self.0.encode();
         let manifest = self.0.manifest(ids.mint(FileKind::State), &blob);
         (blob, manifest)

@@ -47,20 +47,20 @@ pub(super) struct CreateArgs {
 
 /// A value of `--exclude`.
 #[derive(Clone, Debug)]
-struct Exclusion {
-    text: String,
+pub(super) struct Exclusion {
+    pub(super) text: String,
     pattern: Pattern,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum InvalidExclusion {
+pub(super) enum InvalidExclusion {
     #[error("it {0}")]
     Pattern(#[from] tidelog_pattern::InvalidPattern),
     #[error("an internal topic cannot be excluded")]
     Internal,
 }
 
-fn parse_exclusion(text: &str) -> Result<Exclusion, InvalidExclusion> {
+pub(super) fn parse_exclusion(text: &str) -> Result<Exclusion, InvalidExclusion> {
     if INTERNAL_TOPICS.contains(&text) {
         return Err(InvalidExclusion::Internal);
     }
@@ -68,7 +68,7 @@ fn parse_exclusion(text: &str) -> Result<Exclusion, InvalidExclusion> {
 }
 
 impl Exclusion {
-    fn matches(&self, topic: &str) -> Result<bool, Error> {
+    pub(super) fn matches(&self, topic: &str) -> Result<bool, Error> {
         self.pattern.is_full_match(topic).map_err(|error| Error::Refused(format!("--exclude {}: {error}", self.text)))
     }
 }

@@ -1,9 +1,9 @@
 //! Performs the I/O of the backup commands: requests to brokers and to stores, and the files of a data directory.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, IsTerminal as _};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -14,14 +14,15 @@ use tidelog_broker::object_store::StoreCommand;
 use tidelog_client::{CallId, NodeOperation, Operation, Outcome};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::{Instant, Now};
+use tidelog_server::data_dir::sync_ancestors;
 use tidelog_service::client::{Driver, OperationResult, sleep};
 use tidelog_service::clock::Clock;
-use tidelog_service::durability::sync_all;
 use tidelog_service::{info, warn};
 use tidelog_store::{Store, StoreConfig};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
+use super::files::DataFiles;
 use crate::client::{failure_message, runtime};
 use crate::error::CommandError;
 use crate::store_flag;
@@ -54,7 +55,7 @@ pub(crate) struct Stores {
     /// The folder of `backups`, until the first write creates it. A refused backup thus leaves a mount point empty.
     new_folder: Arc<Mutex<Option<PathBuf>>>,
     remote: Option<Named>,
-    data_dir: PathBuf,
+    files: Arc<DataFiles>,
 }
 
 /// A mistyped name of a settings file must not become a folder.
@@ -66,7 +67,7 @@ fn is_new_folder(path: &Path) -> bool {
 fn create_folder(path: &Path) -> Result<(), Error> {
     match fs::DirBuilder::new().mode(0o700).create(path) {
         Err(error) if !path.is_dir() => Err(Error::Io(format!("cannot create the folder {}: {error}", path.display()))),
-        _ => Ok(()),
+        _ => sync_ancestors(path).map_err(|error| Error::Io(error.to_string())),
     }
 }
 
@@ -79,7 +80,7 @@ impl Stores {
         let new_folder = (creates_folder && is_new_folder(path)).then(|| path.to_owned());
         let config = if new_folder.is_some() { StoreConfig::folder(path) } else { store_flag::config(path)? };
         let new_folder = Arc::new(Mutex::new(new_folder));
-        Ok(Self { backups: open(&config), new_folder, remote: None, data_dir: PathBuf::new() })
+        Ok(Self { backups: open(&config), new_folder, remote: None, files: Arc::default() })
     }
 
     /// Returns the address of the backups' store, which has no secret.
@@ -88,7 +89,8 @@ impl Stores {
     }
 
     pub(super) fn set_remote(&mut self, path: &Path, creates_folder: bool) -> Result<(), CommandError> {
-        if creates_folder && is_new_folder(path) {
+        // An interrupted command may have created the folder without a sync.
+        if creates_folder && (is_new_folder(path) || path.is_dir()) {
             create_folder(path)?;
         }
         self.remote = Some(open(&store_flag::config(path)?));
@@ -96,7 +98,7 @@ impl Stores {
     }
 
     pub(super) fn set_data_dir(&mut self, path: &Path) {
-        self.data_dir = path.to_owned();
+        self.files = Arc::new(DataFiles::new(path));
     }
 
     fn request_backups(&self, command: &StoreCommand) -> Done {
@@ -113,33 +115,18 @@ impl Stores {
     }
 
     fn execute(&self, op: Op) -> Done {
-        let (file, result) = match op {
-            Op::Store(command) => return self.request_backups(&command),
+        match op {
+            Op::Store(command) => self.request_backups(&command),
             Op::Remote(command) => {
                 let hint = "they are only in the store of tiered storage, so pass that as --remote-store";
-                return request(self.remote.as_ref().ok_or_else(|| Failure::Refused(hint.to_owned()))?, &command);
+                request(self.remote.as_ref().ok_or_else(|| Failure::Refused(hint.to_owned()))?, &command)
             }
-            Op::Write(file, at, bytes) => {
-                let opened = tidelog_server::data_dir::open_or_create(&self.data_dir.join(file.name()));
-                (file, opened.and_then(|opened| opened.write_all_at(&bytes, at)).map(|()| Vec::new()))
-            }
-            Op::Read(file, at, len) => {
-                let mut bytes = vec![0; len as usize];
-                let opened = File::open(self.data_dir.join(file.name()));
-                (file, opened.and_then(|opened| opened.read_exact_at(&mut bytes, at)).map(|()| bytes))
-            }
-            Op::Sync(file) => {
-                (file, File::open(self.data_dir.join(file.name())).and_then(|it| sync_all(&it)).map(|()| Vec::new()))
-            }
-            Op::Broker(..) | Op::BrokerRead(..) => {
-                return Err(Failure::Refused("this command has no cluster".to_owned()));
-            }
-        };
-        let path = self.data_dir.join(file.name());
-        let failed = |error| format!("cannot write {}: {error}; fix the cause, and repeat the command", path.display());
-        result
-            .map(|bytes| Output { bytes: bytes.into(), ..Output::default() })
-            .map_err(|it| Failure::Failed(failed(it)))
+            Op::Write(file, at, bytes) => self.files.write(file, at, &bytes),
+            Op::Read(file, at, len) => self.files.read(file, at, len),
+            Op::Sync(file) => self.files.sync(file),
+            Op::Recopy(kept) => self.files.recopy(&kept),
+            Op::Broker(..) | Op::BrokerRead(..) => Err(Failure::Refused("this command has no cluster".to_owned())),
+        }
     }
 }
 

@@ -1,8 +1,11 @@
 //! `tidelog backup`: creates, lists, verifies, restores and deletes backups. The core makes all decisions.
 
 mod create;
+mod files;
 pub(crate) mod host;
+mod losses;
 mod restore;
+mod verify;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -97,7 +100,7 @@ pub(crate) fn run(args: &BackupArgs) -> Result<(), CommandError> {
     match &args.command {
         BackupCommand::Create(args) => create::run(args),
         BackupCommand::List(args) => list(args),
-        BackupCommand::Verify { store, backup } => verify(store, backup.unwrap_or_default()),
+        BackupCommand::Verify { store, backup } => verify::run(store, backup.unwrap_or_default()),
         BackupCommand::Restore(args) => restore::run(args),
         BackupCommand::Resume(client) => resume(client),
         BackupCommand::Prune(args) => prune(args),
@@ -167,26 +170,6 @@ fn warn_of_unfinished(id: BackupId) {
          data, and so does `tidelog backup prune --delete {id}`",
         time_text(id.started().0)
     );
-}
-
-fn verify(args: &StoreArgs, choice: Choice) -> Result<(), CommandError> {
-    let host = &mut CommandHost::new(Stores::open(&args.store, false)?);
-    let backup = block_on(Backup::open(host, choice.0))?;
-    let problems = block_on(backup.verify(host))?;
-    let mut value = describe(backup.id, &backup.summary, host.now().wall);
-    value["problems"] = problems.iter().map(Error::to_string).collect();
-    let id = backup.id;
-    let Summary { topics, bytes, .. } = &backup.summary;
-    let text = match problems.len() {
-        0 => format!("backup {id} is intact: {topics} topics, {bytes} bytes"),
-        _ => format!(
-            "backup {id} is damaged, and so may be others that share its data: run `tidelog backup create --full`"
-        ),
-    };
-    let mut failures = Failures::default();
-    problems.into_iter().try_for_each(|problem| failures.report(Err(problem.into())))?;
-    print_result(args.json, &value, &text)?;
-    failures.finish()
 }
 
 fn resume(client: &ClientArgs) -> Result<(), CommandError> {

@@ -1,10 +1,11 @@
 //! `tidelog topic restore --backup`: lists the topics of a backup, or restores one.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::sync::Arc;
 
 use serde_json::json;
-use tidelog_broker::backup::{Backup, TopicReader};
+use tidelog_broker::backup::{Backup, LossKind, TopicReader};
 use tidelog_broker::controller::command::TopicKind;
 use tidelog_protocol::id::RaftGroupId;
 
@@ -38,12 +39,21 @@ pub(super) fn restore(args: &RestoreArgs, choice: Choice) -> Result<(), CommandE
     if let Some(index) = args.partitions.iter().find(|index| **index >= count) {
         return Err(format!("invalid --partition {index}: the topic has {count} partition(s)").into());
     }
+    let is_wanted = |index: i32| args.partitions.is_empty() || args.partitions.contains(&index);
+    let omissions = backup.omissions();
+    let mut omitted = omissions.iter().filter(|it| it.topic == *from && is_wanted(it.partition));
+    if let Some(loss) = omitted.find(|it| it.kind == LossKind::Excluded) {
+        return Err(format!("backup {} lacks {loss}; choose another backup", backup.id).into());
+    }
     let reader = block_on(TopicReader::open(host, &backup))?;
+    for loss in &reader.lost_coordinators {
+        tidelog_service::warn!("the backup lacks {loss}; their open transactions count as aborted");
+    }
     let opened = &Arc::new((backup, reader));
     let json = args.client.json;
     let partitions: Vec<Partition<'_>> = (0..)
         .zip(&topic.partitions)
-        .filter(|(index, _)| args.partitions.is_empty() || args.partitions.contains(index))
+        .filter(|(index, _)| is_wanted(*index))
         .map(|(index, it)| Partition { stores: &stores, opened, topic: from, index, group: it.group, json })
         .collect();
     let sources: Vec<&dyn Source> = partitions.iter().map(|partition| partition as _).collect();
@@ -61,7 +71,10 @@ fn list(backup: &Backup, only: Option<&str>, json: bool) -> Result<(), CommandEr
     let mut out = output::stdout();
     let mut rows = Rows::new(["TOPIC", "PARTITIONS"]);
     let topics = backup.image.topics_by_name().filter(|topic| topic.kind == TopicKind::Records);
-    for topic in topics.filter(|topic| only.is_none_or(|name| name == topic.name)) {
+    let omissions = backup.omissions();
+    let excluded: BTreeSet<_> =
+        omissions.iter().filter(|it| it.kind == LossKind::Excluded).map(|it| &it.topic).collect();
+    for topic in topics.filter(|topic| only.is_none_or(|name| name == topic.name) && !excluded.contains(&topic.name)) {
         let name = &topic.name;
         let partitions = topic.partitions.len();
         if json {
@@ -99,9 +112,11 @@ impl Source for Partition<'_> {
         let remark = if earlier > 0 { format!(", {earlier} of them earlier") } else { String::new() };
         print_result(self.json, &value, &format!("{topic}-{index}  restored {records} records{remark}"))?;
         for loss in &tally.losses {
-            let first = loss.offsets.start;
-            let last = loss.offsets.end.0 - 1;
-            failures.report(Err(format!("cannot read offsets {first} to {last}: {}", loss.cause).into()))?;
+            let part = match loss.offsets.is_empty() {
+                true => format!("{topic}-{index}"),
+                false => format!("offsets {} to {}", loss.offsets.start, loss.offsets.end.0 - 1),
+            };
+            failures.report(Err(format!("cannot read {part}: {}", loss.cause).into()))?;
         }
         Ok(())
     }
