@@ -29,7 +29,7 @@ fn all_keys(files: &BTreeMap<FileKey, File>) -> BTreeSet<Key> {
 #[derive(Clone, Default, Debug)]
 pub(super) struct BadExtents {
     problems: BTreeMap<Key, String>,
-    /// The damaged extents of state blobs that their parity has corrected.
+    /// Those whose bytes were recovered: from the parity of a state blob, or from the batches of a remote segment.
     corrected: BTreeMap<Key, String>,
 }
 

@@ -36,6 +36,7 @@ mod partitions;
 mod positions;
 mod prune;
 mod records;
+mod remote_summary;
 mod restore;
 mod retries;
 mod reusable;

@@ -7,14 +7,16 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 
-use super::Error;
+use super::batches::Batches;
 use super::contents::{Backup, describe, remote_prefix};
 use super::extents::{BadExtents, ExtentReader};
 use super::format::{File, Kind};
 use super::host::{Io, Op, Progress, Reads};
+use super::{Error, remote_summary};
 use crate::controller::image::Image;
 use crate::id::RaftGroupId;
 use crate::log::{PortableLog, RemoteSegment};
+use crate::object_store::names::{Object, ObjectHash};
 use crate::object_store::{StoreCommand, names};
 use crate::remote_segments::summary::Summary;
 
@@ -26,6 +28,8 @@ struct Remote<'a> {
     /// The start of its objects' names.
     prefix: String,
     segment: RemoteSegment,
+    /// The summary of the segment before it.
+    previous: Option<Object>,
     summary: &'a File,
     batches: &'a File,
 }
@@ -79,11 +83,13 @@ impl<'a> Uploader<'a> {
         let backup = self.backup;
         let mut existing = Vec::new();
         let mut lacking = Vec::new();
+        let mut previous = None;
         for (generation, segment) in log.remote_segments() {
             let prefix = remote_prefix(self.image, self.image.cluster(), group, generation);
             let summary = backup.remote_file(group, Kind::RemoteSummary, &segment)?;
             let batches = backup.remote_file(group, Kind::RemoteSegment, &segment)?;
-            let remote = Remote { prefix, segment, summary, batches };
+            let remote = Remote { prefix, segment, previous, summary, batches };
+            previous = Some(segment.summary());
             if bad.problem_in(summary).or(bad.problem_in(batches)).is_some() {
                 self.done += segment.bytes;
             } else if self.existing.contains(&remote.summary_name()) {
@@ -96,39 +102,68 @@ impl<'a> Uploader<'a> {
         let mut reads = Reads::new(names.into_iter().map(|name| Op::Remote(StoreCommand::Get { name, range: None })));
         for remote in existing {
             match reads.next(io).await {
-                Ok(output) if remote.segment.summary().holds(&output.bytes) => {
+                Ok(output) if ObjectHash::of(&output.bytes) == remote.segment.summary_hash => {
                     self.put_summary(io, &remote, output.bytes).await?;
                 }
                 Ok(_) | Err(_) => lacking.push(remote),
             }
         }
-        let files: Vec<&File> = lacking.iter().flat_map(|remote| [remote.summary, remote.batches]).collect();
-        let mut reader = backup.reader(bad, &files);
-        for remote in &lacking {
-            if let Some(summary) = self.put_chunks(io, bad, &mut reader, remote).await? {
+        let partitions = self.image.partition_of(group).map_or(0, |(topic, ..)| topic.partition_count());
+        for remotes in lacking.chunks(SUMMARIES_MAX) {
+            self.copy(io, bad, remotes, partitions).await?;
+        }
+        Ok(())
+    }
+
+    /// Copies segments from the backup. Their topic has so many partitions.
+    async fn copy(
+        &mut self,
+        io: &mut Io<'_>,
+        bad: &mut BadExtents,
+        remotes: &[Remote<'_>],
+        partitions: i32,
+    ) -> Result<(), Error> {
+        let backup = self.backup;
+        let mut reader = backup.reader(bad, &remotes.iter().map(|remote| remote.summary).collect::<Vec<_>>());
+        let mut summarized = Vec::new();
+        for remote in remotes {
+            let summary = reader.whole(io, bad, remote.summary).await?;
+            if bad.problem_in(remote.summary).is_none() {
+                summarized.push((remote, summary));
+                continue;
+            }
+            let batches = Batches::new(remote.batches, backup.reader(bad, &[remote.batches]));
+            let target = (remote.prefix.as_str(), &remote.segment);
+            if let Some(summary) =
+                remote_summary::rebuild(io, bad, batches, target, remote.previous, partitions).await?
+            {
+                bad.set_corrected(remote.summary);
+                self.put_summary(io, remote, summary.encode()).await?;
+            }
+        }
+        let mut reader = backup.reader(bad, &summarized.iter().map(|(remote, _)| remote.batches).collect::<Vec<_>>());
+        for (remote, summary) in summarized {
+            if self.put_chunks(io, bad, &mut reader, remote, summary.clone()).await? {
                 self.put_summary(io, remote, summary).await?;
             }
         }
         Ok(())
     }
 
-    /// Cuts the next segment of `reader` into its original objects, and returns its summary unless an extent is bad.
+    /// Cuts the next segment of `reader` into its original objects, and returns whether all its extents are intact.
     async fn put_chunks(
         &self,
         io: &mut Io<'_>,
         bad: &mut BadExtents,
         reader: &mut ExtentReader,
         remote: &Remote<'_>,
-    ) -> Result<Option<Bytes>, Error> {
-        let Remote { prefix, segment, summary, batches } = remote;
+        summary: Bytes,
+    ) -> Result<bool, Error> {
+        let Remote { prefix, segment, batches, .. } = remote;
         let invalid = || Error::Damaged(format!("{} do not match their summary", describe(self.image, batches)));
-        let encoded = reader.whole(io, bad, summary).await?;
-        let mut is_intact = bad.problem_in(summary).is_none();
-        let mut chunks = VecDeque::new();
-        if is_intact {
-            let summary = Summary::decode(encoded.clone(), segment.summary_hash).map_err(|_| invalid())?;
-            chunks.extend(summary.chunks(segment.folder()));
-        }
+        let summary = Summary::decode(summary, segment.summary_hash).map_err(|_| invalid())?;
+        let mut chunks: VecDeque<_> = summary.chunks(segment.folder()).collect();
+        let mut is_intact = true;
         let mut buffer = BytesMut::new();
         for _ in &batches.extents {
             match reader.next(io, bad).await? {
@@ -146,7 +181,7 @@ impl<'a> Uploader<'a> {
         if is_intact && !chunks.is_empty() {
             return Err(invalid());
         }
-        Ok(is_intact.then_some(encoded))
+        Ok(is_intact)
     }
 
     async fn put_summary(&mut self, io: &mut Io<'_>, remote: &Remote<'_>, bytes: Bytes) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use super::epochs::Epochs;
 use super::manifest::{Compacted, State};
 use super::portable::PortableLog;
 use super::remote::{RemoteLog, RemoteSegment};
-use super::segment::{Appended, Companion, Index, Segment, encode_index};
+use super::segment::{Appended, Companion, Index, IndexFile, Segment, encode_index};
 use crate::id::{FileId, FileIds, FileKind, Offset, ProducerId};
 use crate::kafka::batch::{Marker, NO_TIMESTAMP, Stored};
 use crate::time::Timestamp;
@@ -53,6 +53,11 @@ impl RebuiltSegment {
         if self.segment.next < gap.end && !gap.is_empty() {
             self.push(&log.marker(Marker::new(NO_TRANSACTION, 0, true, 0), Offset(gap.end.0 - 1), time));
         }
+    }
+
+    pub(crate) fn into_index(self) -> IndexFile {
+        let Index::Memory(entries) = self.segment.index else { unreachable!("a rebuilt segment is not sealed") };
+        IndexFile { entries, aborted: self.segment.aborts.entries }
     }
 
     /// Returns the bytes since the last call with their position, if there are at least so many.

@@ -92,6 +92,26 @@ def test_missing_remote_segment_costs_only_its_records():
         assert [message.value() for message in broker.consume("events", len(kept))] == kept
 
 
+def test_damaged_summaries_are_rebuilt_and_a_damaged_remote_segment_is_left_out():
+    store, remote = scratch_directory(), scratch_directory()
+    with TieredBroker({"dir": remote}) as original:
+        original.fill()
+        backup(original, "create", "--store", store, "--remote-store", remote, "-b", original.address)
+    chunks = list(store.glob("backups/chunks/*/*"))
+    for chunk in chunks:
+        chunk.write_bytes(chunk.read_bytes().replace(b"TLIX", b"lost"))
+    with restore(TieredBroker({}), store) as broker:
+        broker.assert_reads_all()
+
+    for chunk in chunks:
+        chunk.write_bytes(chunk.read_bytes().replace(RECORDS[0], bytes(len(RECORDS[0]))))
+    broker = TieredBroker({})
+    [missing] = backup(broker, *restore_arguments(broker, store), "--allow-partial")["missing"]
+    kept = RECORDS[missing["last_offset"] + 1:]
+    with broker:
+        assert kept and [message.value() for message in broker.consume("events", len(kept))] == kept
+
+
 def test_killed_restore_does_not_start_until_it_is_repeated():
     records, release = RECORDS * 8, threading.Event()
     with Cloud() as cloud:
