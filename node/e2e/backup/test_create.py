@@ -71,7 +71,7 @@ def test_erased_records_leave_the_store_with_the_earlier_backups(store: Path) ->
         create(store, node.address)
         assert files_with(store, secret) and len(chunks(store)) < 10
 
-        node.cli("topic", "delete-records", "events", "--partition", 0, "--before", "end")
+        node.cli("topic", "delete-records", "events", "--partition", 0, "--before", "end", "--accept-data-loss")
         expected = records(node, "events", 6000)
         assert create(store, node.address)["new_bytes"] < 1_200_000
     backup("prune", store, "--keep", "0s")

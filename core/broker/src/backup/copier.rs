@@ -217,10 +217,12 @@ impl Copier<'_, '_> {
         draft.status = Status::Lost;
         let file = &draft.file;
         let offsets = (file.kind() != Kind::State).then_some(Offset(file.base)..Offset(file.end));
+        let reason = if file.kind() == Kind::Index { &format!("only their index: {reason}") } else { reason };
         let Some(missing) = Missing::new(&self.cut.image, RaftGroupId(file.group), offsets, reason) else {
             return Err(Error::changed(format!("the metadata: {reason}")));
         };
-        self.copied.missing.insert(missing.key(), missing);
+        // A segment fails before its index, and matters more.
+        self.copied.missing.entry(missing.key()).or_insert(missing);
         self.copied.lost.push(file.clone());
         Ok(())
     }

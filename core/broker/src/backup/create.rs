@@ -3,7 +3,7 @@
 //! If the pins are lost meanwhile, the command makes a new cut and keeps what it has copied. It completes a backup that
 //! lacks anything of its instant only with the operator's consent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Error;
 use super::copier::{self, Copied};
@@ -16,7 +16,7 @@ use super::packer::Packer;
 use super::retries::{Retries, Setback};
 use crate::backup_protocol::Step;
 use crate::controller::responses::is_internal;
-use crate::id::RaftGroupId;
+use crate::id::{RaftGroupId, TopicId};
 use crate::time::Duration;
 
 /// The arguments of [`create`].
@@ -70,7 +70,7 @@ pub async fn create(host: &mut dyn Host, options: CreateOptions, excludes: Exclu
         excludes,
         attempt: Attempt { run: options.id, number: 0, brokers: Vec::new() },
         retries: Retries::new(options.timeout),
-        topics: BTreeSet::new(),
+        topics: BTreeMap::new(),
     };
     let mut target = None;
     let result = loop {
@@ -111,7 +111,7 @@ struct Run<'a> {
     attempt: Attempt,
     retries: Retries,
     /// The topics of the cuts whose copy has begun, without the excluded ones.
-    topics: BTreeSet<String>,
+    topics: BTreeMap<TopicId, String>,
 }
 
 impl Run<'_> {
@@ -137,11 +137,8 @@ impl Run<'_> {
         if !self.retries.has_given_up(&cut.missing) {
             return Err(Setback::Lacking(cut.missing));
         }
-        let kept = cut.image.topics_by_name().filter(|topic| excluded.binary_search(&topic.name).is_err());
-        let mut topics: BTreeSet<String> = kept.map(|topic| topic.name.clone()).collect();
-        let deleted = self.topics.difference(&topics).cloned().collect();
-        target.packer.summary.topics = topics.len() as u64;
-        self.topics.append(&mut topics);
+        let deleted = self.find_deleted(&cut, &excluded);
+        target.packer.summary.topics = (cut.image.topics().len() - excluded.len()) as u64;
 
         let started = io.now();
         let copied = copier::copy(io, &self.attempt, &mut target.packer, &cut, self.options.rate).await;
@@ -197,6 +194,17 @@ impl Run<'_> {
             }
         }
         Ok((names, omitted))
+    }
+
+    /// Remembers the topics of a cut, and returns the names of those that only earlier cuts had.
+    fn find_deleted(&mut self, cut: &Cut, excluded: &[String]) -> Vec<String> {
+        for topic in cut.image.topics_by_name() {
+            if excluded.binary_search(&topic.name).is_err() {
+                self.topics.insert(topic.id, topic.name.clone());
+            }
+        }
+        let deleted = self.topics.iter().filter(|(id, _)| !cut.image.topics().contains_key(id));
+        deleted.map(|(_, name)| name.clone()).collect()
     }
 
     /// Stores the manifest. `omitted` has the excluded partitions.

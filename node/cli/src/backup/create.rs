@@ -120,7 +120,7 @@ fn print_warnings(created: &Created, exclusions: &[Exclusion]) {
         warn!("the backup lacks {}", tidelog_text::escape(&missing.to_string()));
     }
     for topic in &created.deleted {
-        warn!("the backup lacks the topic {topic}, which was deleted before the command had to choose a later instant");
+        warn!("the backup lacks the deleted topic {topic}, because the command had to choose a later instant");
     }
     if created.damaged_chunks > 0 {
         warn!(

@@ -1,14 +1,14 @@
 //! Decides which backups expire.
 //!
-//! Whatever their age, each cluster keeps its backups down to the newest intact one. For each partition that this one
-//! misses, it also keeps the newest backup that has it.
+//! Whatever their age, each cluster keeps its backups down to the newest intact one. For each partition or segment that
+//! this one misses, it also keeps the newest backup that has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Problems;
 use crate::backup::catalog::{self, Catalog, Chunks};
 use crate::backup::contents::Backup;
-use crate::backup::format::{BackupId, CHUNKS, File, Manifest, Numbered};
+use crate::backup::format::{BackupId, CHUNKS, File, Kind, Manifest, Numbered};
 use crate::backup::host::Io;
 use crate::backup::{Error, damage};
 use crate::id::{ClusterId, RaftGroupId};
@@ -99,14 +99,23 @@ impl Faults {
     }
 }
 
-/// Fails unless a backup is intact, and returns the Raft groups that it misses. With `reads_data`, it reads all chunks.
+/// A Raft group, or one of its segments by the base offset.
+type Part = (u64, Option<i64>);
+
+fn segment_of(file: &File) -> Option<Part> {
+    matches!(file.kind(), Kind::Segment | Kind::RemoteSegment).then_some((file.group, Some(file.base)))
+}
+
+/// Fails unless a backup is intact, and returns what it misses. With `reads_data`, it reads all chunks.
 async fn check(
     io: &mut Io<'_>,
     faults: &mut Faults,
     id: BackupId,
     reads_data: bool,
-) -> Result<Option<BTreeSet<u64>>, Error> {
-    let Some((_, Manifest { files, omitted, .. })) = catalog::load(io, &id.manifest()).await? else { return Ok(None) };
+) -> Result<Option<BTreeSet<Part>>, Error> {
+    let Some((_, Manifest { files, omitted, lost, .. })) = catalog::load(io, &id.manifest()).await? else {
+        return Ok(None);
+    };
     if let Some(chunk) = files.iter().find_map(|file| faults.of(file)) {
         return Err(Error::Damaged(format!("backup {id} needs {}, which is missing or damaged", chunk.under(CHUNKS))));
     }
@@ -117,15 +126,16 @@ async fn check(
         return Err(Error::Damaged(problem.to_string()));
     }
     // A topic that is excluded from every backup must not keep the last one with its records forever.
-    Ok(Some(omitted.iter().filter(|it| !it.is_excluded).map(|it| it.group).collect()))
+    let partitions = omitted.iter().filter(|it| !it.is_excluded).map(|it| (it.group, None));
+    Ok(Some(partitions.chain(lost.iter().filter_map(segment_of)).collect()))
 }
 
-/// Returns whether a backup may have one of the `missing` Raft groups, and removes those that it has without damage.
+/// Returns whether a backup may have one of the `missing` parts, and removes those that it has without damage.
 async fn has_missing_partition(
     io: &mut Io<'_>,
     faults: &Faults,
     id: BackupId,
-    missing: &mut BTreeSet<u64>,
+    missing: &mut BTreeSet<Part>,
 ) -> Result<bool, Error> {
     let manifest = match catalog::load(io, &id.manifest()).await {
         Ok(Some((_, manifest))) => manifest,
@@ -136,11 +146,12 @@ async fn has_missing_partition(
     let damaged: BTreeSet<u64> =
         manifest.files.iter().filter(|file| faults.of(file).is_some()).map(|file| file.group).collect();
     let mut has_any = false;
-    for pin in &manifest.pins {
-        has_any |= missing.contains(&pin.group);
+    let partitions = manifest.pins.iter().map(|pin| (pin.group, None));
+    for part in partitions.chain(manifest.files.iter().filter_map(segment_of)) {
+        has_any |= missing.contains(&part);
         // No partition can be restored without the metadata.
-        if !damaged.contains(&pin.group) && !damaged.contains(&RaftGroupId::CONTROLLER.0) {
-            missing.remove(&pin.group);
+        if !damaged.contains(&part.0) && !damaged.contains(&RaftGroupId::CONTROLLER.0) {
+            missing.remove(&part);
         }
     }
     Ok(has_any)
