@@ -18,7 +18,7 @@ mod topics;
 
 use std::collections::BTreeMap;
 
-use tidelog_protocol::id::{ConnId, Index, NodeId, RaftGroupId, RequestId, TopicId};
+use tidelog_protocol::id::{ClusterId, ConnId, Index, NodeId, RaftGroupId, RequestId, TopicId};
 use tidelog_protocol::kafka::messages::{
     AddRaftVoterResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, UpdateFeaturesResponse,
 };
@@ -131,6 +131,11 @@ impl Fields {
     /// Like [`Self::moved`], for every topic.
     pub fn reassigned(&mut self) {
         self.topics.reassigned = true;
+    }
+
+    /// Records that a restore has replaced the cluster with this one.
+    pub fn restored(&mut self, cluster: ClusterId) {
+        self.cluster.id = Some(cluster.to_string());
     }
 
     /// Records that `node` started.

@@ -63,6 +63,7 @@ use tidelog_protocol::id::{ClusterId, FileId, NodeId, Offset, RaftGroupId, Term}
 use crate::violation::{Violation, Violations, without_details};
 use crate::{DetailedViolation, Details, Fact, Subject};
 use commands::Commands;
+pub use group::RestoredGroup;
 use group::{At, Group};
 use identity::Identities;
 
@@ -235,6 +236,17 @@ impl Whitebox {
     /// longer expected.
     pub fn wiped(&mut self, node: NodeId) {
         self.identities.wiped(node);
+    }
+
+    /// Records that all disks of the cluster `original` were lost at the cut of a backup, from which `cluster` was
+    /// restored. All brokers must have stopped.
+    pub fn restored(&mut self, original: ClusterId, cluster: ClusterId, groups: &[RestoredGroup]) {
+        self.identities = Identities::default();
+        for restored in groups {
+            if let Some(group) = self.groups.remove(&(original, restored.id)) {
+                self.groups.insert((cluster, restored.id), group.restored(restored));
+            }
+        }
     }
 
     /// Records that the forced recoveries of a Raft group in the cluster of `node` may lose committed entries.

@@ -581,6 +581,8 @@ pub enum Mutant {
     UnknownTopicEndsWait,
     /// A leader archives records although the write of their dead letters has failed or timed out.
     DeadLetterUnconfirmed,
+    /// A restored cluster continues with the terms of its backup.
+    RestoreKeepsTerms,
 }
 
 /// Selects the planted bug, if any.

@@ -18,7 +18,7 @@ const NOT_REQUESTED: i32 = i32::MIN;
 /// Cluster metadata from earlier responses.
 #[derive(Debug, Default)]
 pub(super) struct ClusterInfo {
-    id: Option<String>,
+    pub(super) id: Option<String>,
     /// The listener of the response that is being checked.
     pub(super) listener: u8,
     /// The first reported address of each broker and listener. Addresses do not change during a run.

@@ -1,11 +1,12 @@
 //! Cross-checks the events of the replicas of one Raft group. This module covers logs, and its submodules
-//! cover restarts, elections, commits and audits.
+//! cover restarts, elections, commits, audits and restores.
 
 mod applying;
 mod auditing;
 mod electing;
 mod forcing;
 mod recovering;
+mod restoring;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,6 +19,7 @@ use super::latest::{self, LatestEvents};
 use super::replica::Replica;
 use crate::violation::Violations;
 use crate::{Details, Fact, ReplicaField, Subject};
+pub use restoring::RestoredGroup;
 
 /// The time and broker of an event.
 #[derive(Clone, Copy, Debug)]
@@ -80,6 +82,8 @@ pub(super) struct Group {
     /// The first audit at each applied index.
     audits: BTreeMap<Index, Audited>,
     forced: forcing::Forced,
+    /// The replicas that a restore has written, until the first of them is opened.
+    unopened: Vec<(NodeId, ReplicaId)>,
 }
 
 /// A violation before it is collected: the property name, the message, and the details that
@@ -100,6 +104,7 @@ impl Group {
             latest: LatestEvents::default(),
             audits: BTreeMap::new(),
             forced: forcing::Forced::default(),
+            unopened: Vec::new(),
         }
     }
 

@@ -25,6 +25,8 @@ pub(crate) enum Disturbance {
     Damaged(NodeId),
     /// Some broker's wall clock has jumped so far that it suspends retention and expiry.
     ClockJump,
+    /// The cluster was restored from a backup, and its retention and expiry wait for the operator to resume it.
+    RestorePause,
     /// Some link between brokers is cut, slow or lossy.
     Network,
     /// One of the broker's requests to the object store has failed, or its response is damaged.
@@ -69,6 +71,9 @@ macro_rules! rules {
 
 rules! {
     AnsweredLate "answered-late",
+    BackupBlocked "backup-blocked",
+    BackupGarbageKept "backup-garbage-kept",
+    BackupUnrestorable "backup-unrestorable",
     FullStart "full-start",
     LocalReadDelayed "local-read-delayed",
     LostCommit "lost-commit",

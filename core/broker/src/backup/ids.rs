@@ -9,12 +9,16 @@ use crate::controller::command::TopicKind;
 use crate::controller::image::Image;
 use crate::coordinator::Coordinator;
 use crate::id::{RaftGroupId, Term};
+use crate::mutants::{Mutant, Mutants};
 use crate::partition::Partition;
 use crate::partition::state_machine::ReplicatedState;
 
 /// Returns the term in which all Raft groups start, including those that the backup has no pin of.
-pub(super) fn first_term(backup: &Backup, cluster: RestoredCluster) -> Term {
+pub(super) fn first_term(backup: &Backup, cluster: RestoredCluster, mutants: Mutants) -> Term {
     let highest = backup.pins.values().map(|pin| pin.term).max().unwrap_or(0);
+    if mutants.planted(Mutant::RestoreKeepsTerms) {
+        return Term(highest);
+    }
     // A term is a leader epoch.
     Term(cluster.skip(highest, i32::MAX as u64))
 }

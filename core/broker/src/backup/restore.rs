@@ -191,7 +191,7 @@ impl<'a> Restore<'a> {
         groups: &[RaftGroupId],
         use_of_others: Use,
     ) -> Result<Vec<(RaftGroupId, Mark)>, Error> {
-        let applied_term = first_term(self.backup, self.cluster);
+        let applied_term = first_term(self.backup, self.cluster, io.host.mutants());
         let version = self.image.level().formats().checkpoint;
         let mut states = partitions.state_reader(groups);
         let mut checkpoints = Vec::new();

@@ -775,6 +775,7 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::LeadersNotRelayed, "leaders-not-relayed", "a broker learns of leaders only from the leaders themselves"),
     (Mutant::DeafBrokerUp, "deaf-broker-up", "a broker that sends counts as up, although it receives nothing"),
     (Mutant::BackupUnconfirmed, "backup-unconfirmed", "a broker confirms the pins of a backup that are outdated"),
+    (Mutant::RestoreKeepsTerms, "restore-keeps-terms", "a restored cluster continues with the terms of its backup"),
     (Mutant::UnknownTopicEndsWait, "unknown-topic-ends-wait", "a fetch that names an unknown topic never waits"),
 ];
 

@@ -20,8 +20,8 @@ use crate::{Details, Subject};
 pub(super) struct Forced {
     /// The survivor's broker, old id and last index, until it has become the new voter.
     survivor: Option<(NodeId, ReplicaId, Index)>,
-    /// The index of each recovery's checkpoint, and the index that the checker gives it.
-    checkpoints: BTreeMap<Index, Index>,
+    /// The index of the checkpoint of each recovery or restore, and the index that the checker gives it.
+    pub(super) checkpoints: BTreeMap<Index, Index>,
     pub(super) accepts_loss: bool,
     /// The brokers that have suspended replicas, and have not opened this one since.
     pub(super) suspended: BTreeSet<NodeId>,

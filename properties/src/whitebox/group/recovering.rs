@@ -20,6 +20,10 @@ impl Group {
         let &Event::Recovered { replica: id, term, vote, commit, applied, last, .. } = event else {
             return;
         };
+        // A replica on a replaced disk has no checkpoint.
+        if applied > Index(0) {
+            self.open_restored(at, term);
+        }
         if let Some(old) = self.current.insert(at.node, id).filter(|&old| old != id) {
             self.replica(old).crash();
         }

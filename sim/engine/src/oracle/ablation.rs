@@ -17,8 +17,8 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
     address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation brokers_given_up \
     controllers_lost store_delay store_error store_hold store_damaged_response \
     store_outage own_store lifecycle_deletion damaged_upload outdated_store foreign_count \
-    bad_lookup new_ip stalled_read delayed_verification bad_envelope bad_memory rotten_object disk_damage \
-    commit_point";
+    bad_lookup new_ip stalled_read delayed_verification bad_envelope bad_memory rotten_object disk_damage total_loss \
+    backup_object backup_unmounted commit_point";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -180,6 +180,10 @@ impl Without {
     }
 
     fn remove_store_faults(&self, variations: &mut Variations) {
+        if let Some(spec) = &mut variations.backups {
+            let faults = [("backup_object", &mut spec.harms), ("backup_unmounted", &mut spec.unmounts)];
+            faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
+        }
         let Some(spec) = &mut variations.tiering else { return };
         spec.final_outage &= !self.0.contains("store_outage");
         let faults = [
@@ -211,6 +215,7 @@ impl Without {
         if self.0.contains("commit_point") {
             variations.aim = None;
         }
+        variations.total_loss &= !self.0.contains("total_loss");
         if self.0.contains("disk_damage") {
             variations.damage = None;
         }

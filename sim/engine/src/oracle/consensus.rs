@@ -10,7 +10,7 @@ use tidelog_properties::whitebox::Whitebox;
 use tidelog_protocol::id::{NodeId, Offset, RaftGroupId};
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
-use super::hooks::{Context, Emitted, IdleAudit, Oracle, Received, RequestKey, Responded};
+use super::hooks::{Context, Emitted, IdleAudit, Oracle, Received, RequestKey, Responded, Restoration};
 use crate::scenario::Scenario;
 
 pub(super) struct ConsensusOracle {
@@ -94,6 +94,10 @@ impl Oracle for ConsensusOracle {
 
     fn on_controller_recovered(&mut self, cx: &mut Context<'_>, boots: u64) {
         self.recovered_after.insert(cx.node, boots);
+    }
+
+    fn on_restore(&mut self, _: &mut Context<'_>, restored: &Restoration<'_>) {
+        self.checker.restored(restored.original, restored.cluster, restored.groups);
     }
 
     fn on_audit(&mut self, cx: &mut Context<'_>, audit: &Audit) {

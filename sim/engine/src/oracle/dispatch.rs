@@ -1,5 +1,6 @@
 //! Calls the hooks of all registered oracles, and merges their findings.
 
+use tidelog_broker::backup::Backup;
 use tidelog_broker::broker::Broker;
 use tidelog_properties::{DetailedViolation, Details};
 use tidelog_protocol::id::{ConnId, NodeId, Offset};
@@ -8,6 +9,7 @@ use super::Registered;
 use super::ablation::Without;
 use super::findings::Findings;
 use super::hooks::{Context, Oracle, Run};
+use super::restores::RestoresOracle;
 use super::transaction_requests::TransactionRequests;
 use crate::disturbances::Disturbance;
 use crate::report::verdict::Verdict;
@@ -143,6 +145,15 @@ impl Oracles {
     /// Returns the offset below which the replaced replicas of a topic may have no records on their disks.
     pub(crate) fn replaced_local_start(&self, topic: &str) -> i64 {
         self.registered.tiering.replaced_local_start(topic)
+    }
+
+    /// Returns the last instant at which exactly the entries of a backup were committed, unless there was none.
+    pub(crate) fn last_instant_of(&self, backup: &Backup) -> Option<u64> {
+        self.registered.backups.last_instant_of(backup)
+    }
+
+    pub(crate) fn restores(&mut self) -> &mut RestoresOracle {
+        &mut self.registered.restores
     }
 
     /// Returns the revocation and the quota that apply to a connection of an account.

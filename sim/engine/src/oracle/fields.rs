@@ -11,7 +11,7 @@ use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, Term};
 use tidelog_protocol::kafka::messages::MetadataResponse;
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
-use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
+use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Restoration};
 use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::Scenario;
 
@@ -49,6 +49,10 @@ impl Oracle for FieldsOracle {
     /// The recovery may have applied a move that no broker has reported.
     fn on_controller_recovered(&mut self, _: &mut Context<'_>, _: u64) {
         self.checker.reassigned();
+    }
+
+    fn on_restore(&mut self, _: &mut Context<'_>, restored: &Restoration<'_>) {
+        self.checker.restored(restored.cluster);
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {

@@ -15,8 +15,9 @@ use tidelog_broker::security::Identity;
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
 use tidelog_properties::producers::Offer;
+use tidelog_properties::whitebox::RestoredGroup;
 use tidelog_properties::{DetailedViolation, Fact, Stamp};
-use tidelog_protocol::id::{ConnId, FileId, Index, NodeId, OpId, RaftGroupId, RequestId};
+use tidelog_protocol::id::{ClusterId, ConnId, FileId, Index, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_protocol::kafka::{Request, Response};
 use tidelog_protocol::time::{Instant, Now, Timestamp};
 
@@ -116,6 +117,9 @@ pub(crate) trait Oracle {
 
     /// The controller was recovered offline, after this broker had started `boots` times.
     fn on_controller_recovered(&mut self, cx: &mut Context<'_>, boots: u64) {}
+
+    /// All disks were lost at the cut of a backup, and the stopped brokers have disks that were restored from it.
+    fn on_restore(&mut self, cx: &mut Context<'_>, restored: &Restoration<'_>) {}
 
     /// A broker's state and files were audited at the end of the run.
     fn on_audit(&mut self, cx: &mut Context<'_>, audit: &Audit) {}
@@ -295,6 +299,14 @@ pub(crate) struct IdleAudit<'a> {
     pub(crate) journal_is_idle: bool,
     /// A file on the disk that belongs to none of the broker's replicas.
     pub(crate) orphan: Option<FileId>,
+}
+
+/// The argument of [`Oracle::on_restore`].
+pub(crate) struct Restoration<'a> {
+    pub(crate) original: ClusterId,
+    /// The id of the restored cluster.
+    pub(crate) cluster: ClusterId,
+    pub(crate) groups: &'a [RestoredGroup],
 }
 
 /// The log from which the controller was recovered offline.

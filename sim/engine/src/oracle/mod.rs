@@ -46,6 +46,7 @@ mod producers;
 mod readiness;
 mod reads;
 mod responses;
+mod restores;
 mod sequences;
 mod share_groups;
 mod state_limit;
@@ -59,8 +60,9 @@ mod volumes;
 pub(crate) use dispatch::Oracles;
 pub(crate) use findings::Findings;
 pub(crate) use hooks::{
-    Access, Emitted, IdleAudit, Oracle, Received, RecoveredLog, Responded, Run, Stepped, StoreChange,
+    Access, Emitted, IdleAudit, Oracle, Received, RecoveredLog, Responded, Restoration, Run, Stepped, StoreChange,
 };
+pub(crate) use restores::IssuedIds;
 
 // Hooks are called in this order, and collected violations are listed in this order.
 dispatch::register! {
@@ -94,6 +96,7 @@ dispatch::register! {
     outages: outages::OutagesOracle,
     state: state_limit::StateLimitOracle,
     bursts: bursts::BurstsOracle,
+    restores: restores::RestoresOracle,
 }
 
 /// The rules for Connect workers.

@@ -177,7 +177,9 @@ pub(crate) const AIM: u64 = 3732;
 pub(crate) const BIT_FLIPS: u64 = 3720;
 /// Whether a run limits its links: `[TRANSPORT]`. Lookups, connection attempts and backoffs: `[TRANSPORT, 1]`.
 pub(crate) const TRANSPORT: u64 = 9192;
-/// Whether a run has backups: `[BACKUPS]`. The operators: `[BACKUPS, 1, operator]`. A restore: `[BACKUPS, 2]`.
+/// Whether a run has backups: `[BACKUPS]`. The operators: `[BACKUPS, 1, operator]`. The restores of a backup:
+/// `[BACKUPS, 2, time]`. An operator's link: `[BACKUPS, 3, operator]`. Its commands: `[BACKUPS, 4, operator]`.
+/// Whether all disks are lost: `[BACKUPS, 10]`. The restore after that: `[BACKUPS, 11]`.
 pub(crate) const BACKUPS: u64 = 321;
 /// Whether a run has its own expiration of producers, or a broker without memory for state: `[STATE_LIMITS]`.
 pub(crate) const STATE_LIMITS: u64 = 13_618;

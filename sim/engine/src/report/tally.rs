@@ -16,8 +16,8 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
     acquisition_fault perturbation stalled_read delayed_verification query_failure brokers_given_up controllers_lost \
     store_delay store_error store_hold store_damaged_response store_outage own_store lifecycle_deletion \
-    damaged_upload outdated_store foreign_count disk_damage commit_point \
-    worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
+    damaged_upload outdated_store foreign_count backup_object backup_unmounted disk_damage commit_point \
+    total_loss worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
 const SITUATIONS: &str = "inputs_batched burst_request_answered request_behind_listing \
@@ -43,9 +43,11 @@ const SITUATIONS: &str = "inputs_batched burst_request_answered request_behind_l
     tiering_enabled tiering_refused segment_uploaded compacted_segment_uploaded uploaded_after_recovery \
     local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
     store_changed_late store_request_held_past_election written_during_store_outage partition_restored \
-    damaged_entry_dropped store_taken_over backup_created backups_pruned backup_restored \
+    damaged_entry_dropped store_taken_over backup_created backups_pruned backup_restored backup_partial \
+    backup_replaced_chunks backup_damage_found emptied_store_refused protected_object_skipped failed_backup_pruned \
+    damaged_backup_restored restored_after_failed_sync \
     place_damaged all_disks_damaged replacement_damaged damaged_partition_recovered damaged_controller_recovered \
-    unreadable_records_deleted coordinator_recovered orphan_aborted transaction_lost \
+    restored_cluster_resumed unreadable_records_deleted coordinator_recovered orphan_aborted transaction_lost \
     consumer_redirected consumer_group_described lasting_worker_fault incremental_fetch_checked";
 
 /// The counters of one run.

@@ -233,6 +233,7 @@ fn draw_conditions(scenario: &mut Scenario, shape: &Shape) {
     scenario.draw_timers();
     scenario.draw_backups(shape);
     super::damage::draw_damage(scenario, shape);
+    super::total_loss::draw_total_loss(scenario);
     super::retention::draw_retention(scenario);
     scenario.draw_limits();
     super::state_limits::draw_state_limits(scenario);

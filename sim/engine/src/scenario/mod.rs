@@ -41,6 +41,7 @@ mod tables;
 mod tiering;
 mod timeouts;
 mod timers;
+pub(crate) mod total_loss;
 mod transactions;
 mod upgrades;
 mod variations;

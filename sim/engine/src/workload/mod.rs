@@ -42,6 +42,7 @@ mod recovered_history;
 mod registry;
 mod registry_exchange;
 mod resources;
+pub(crate) mod resume;
 mod row_trail;
 pub(crate) mod scaling;
 pub(crate) mod security;
@@ -161,7 +162,7 @@ fn feature_programs(scenario: &Scenario, tuning: &Tuning) -> Vec<Box<dyn Program
     programs.extend(misbehaving_members::stubborn(scenario));
     programs.extend(misbehaving_consumers::stubborn(scenario));
     programs.extend(observer::program(scenario));
-    programs.extend(backups::programs(scenario));
+    programs.extend(backups::programs(scenario, tuning));
     programs.extend(damage_operator::programs(scenario));
     programs.extend(bursts::programs(scenario));
     programs

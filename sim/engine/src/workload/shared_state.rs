@@ -7,6 +7,7 @@ use tidelog_client::coverage::Reached;
 use tidelog_properties::model::Cluster;
 use tidelog_properties::transactions::{Partition, StableOffsets};
 use tidelog_properties::{DetailedViolation, Details};
+use tidelog_protocol::id::ClusterId;
 
 use super::registry_exchange::RegistryExchange;
 use super::resources::Resources;
@@ -241,6 +242,8 @@ pub(crate) struct SharedState {
     pub(crate) lasting_fault: SharedLastingFault,
     pub(crate) scaling: super::cluster_view::SharedScaling,
     pub(crate) backups: super::backup_store::SharedBackups,
+    /// The id of the cluster, once it has been restored after the loss of all disks.
+    pub(crate) restored_cluster: Option<ClusterId>,
     pub(crate) damage: SharedDamage,
     /// Whether a broker reports that its object store is ahead.
     pub(crate) is_store_ahead: bool,

@@ -63,6 +63,9 @@ impl World {
         let Some(process) = host.process.as_ref().filter(|_| !network.net.is_cut(from, to)) else {
             return record_loss(&network.net, rt, &envelope, "because the receiver is down");
         };
+        if network.lost_cluster == Some(envelope.cluster) {
+            return record_loss(&network.net, rt, &envelope, "with its cluster");
+        }
         // A late envelope would start the session of a silent broker over, and with it every deadline.
         if how != Delivery::Normal && machines[from].impairment.is_some_and(|it| it.kind.is_silent()) {
             return record_loss(&network.net, rt, &envelope, "because the sender stays silent");

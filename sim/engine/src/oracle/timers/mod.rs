@@ -119,7 +119,10 @@ impl TimersOracle {
         // A broker distrusts its wall clock for one check interval after it has started.
         let booted_at = sent.hosts[cx.node.0 as usize - 1].booted_at;
         let trusts_wall = requested_at > booted_at + with_drift(self.timeouts.retention_check);
-        let since_wall = Timestamp((cx.now / 1_000).cast_signed() + self.wall_ahead);
+        let latest_wall = |at: u64| Timestamp((at / 1_000).cast_signed() + self.wall_ahead);
+        let since_wall = latest_wall(cx.now);
+        let resumed = sent.disturbances.end_of(Disturbance::RestorePause);
+        let resumed_wall = resumed.map_or(Timestamp(0), latest_wall);
         for (group, read) in reads {
             let Some(replica) = replicas.iter().find(|it| it.group == group && it.serving) else { continue };
             let Some(Leadership { since: leads_since, scopes }) = self.leaderships.get_mut(&(cx.node, group)) else {
@@ -131,6 +134,7 @@ impl TimersOracle {
                 node: cx.node,
                 leads_since: *leads_since,
                 wall,
+                resumed_wall,
                 found: Vec::new(),
             };
             let Some(subject) = waits.collect(sent.broker.inspect(), group, read) else { continue };
@@ -143,7 +147,9 @@ impl TimersOracle {
             }
             let runs_alone = |watched: &Watched| matches!(watched.wait.due, Due::After(_));
             if !before.iter().all(runs_alone)
-                && sent.disturbances.count(Rule::TimerLost, may_lack_majority(sent, last_at))
+                && sent
+                    .disturbances
+                    .count(Rule::TimerLost, resumed >= Some(last_at) || may_lack_majority(sent, last_at))
             {
                 before.retain(runs_alone);
             }

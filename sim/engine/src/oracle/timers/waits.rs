@@ -78,6 +78,8 @@ pub(super) struct Waits<'a> {
     /// Since when the broker leads the Raft group, and its wall clock as the request arrived.
     pub(super) leads_since: u64,
     pub(super) wall: Timestamp,
+    /// When a restored cluster was resumed at the latest. Its segments age from then on.
+    pub(super) resumed_wall: Timestamp,
     pub(super) found: Vec<Wait>,
 }
 
@@ -254,7 +256,7 @@ impl<'a> Waits<'a> {
             && !broker.was_tiered(topic.id)
             && let [oldest, rest @ ..] = &broker.local_segments(group)[..]
         {
-            let newest = oldest.max_timestamp.max(oldest.appended.unwrap_or(self.wall));
+            let newest = oldest.max_timestamp.max(oldest.appended.unwrap_or(self.wall)).max(self.resumed_wall);
             let rest: u64 = rest.iter().map(|segment| segment.bytes).sum();
             let limits = [
                 ("retention.ms", self.is_older(newest.0, limit("retention.ms"))),

@@ -276,6 +276,9 @@ impl Host {
         {
             self.absence_at = None;
         }
+        if let Some(cluster) = cx.shared.restored_cluster {
+            self.sessions.iter_mut().for_each(|session| session.follow_restore(cluster));
+        }
         self.send_due(cx.now);
         self.gateway.forward(&mut self.servers, cx);
         for (server, report) in self.servers.run(cx) {

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value as Json, json};
+use tidelog_protocol::id::ClusterId;
+use tidelog_protocol::restored::RestoredCluster;
 
 /// The scope after those of the subjects, which is the context. Schemas may refer to the versions of subject 0.
 pub(super) const CONTEXT: u64 = 3;
@@ -47,11 +49,13 @@ pub(super) enum Operation {
     Check(u64, Schema),
     Latest(u64),
     List(u64),
+    /// The cluster is replaced with this restored one, which skips ids. This is no request.
+    Restore(ClusterId),
 }
 
 impl Operation {
     pub(super) fn is_change(self) -> bool {
-        matches!(self, Self::Register(..) | Self::Delete(..) | Self::Set(..))
+        matches!(self, Self::Register(..) | Self::Delete(..) | Self::Set(..) | Self::Restore(_))
     }
 
     /// Returns the method, the target and the body.
@@ -89,6 +93,7 @@ impl Operation {
             }
             Self::Latest(it) => ("GET", format!("/subjects/{}/versions/latest", name(it)), Json::Null),
             Self::List(it) => ("GET", format!("/schemas?deleted=true&subjectPrefix={}", name(it)), Json::Null),
+            Self::Restore(_) => unreachable!("no session draws a restore"),
         }
     }
 }
@@ -188,6 +193,11 @@ impl Model {
             }
             Operation::Latest(subject) => self.live(subject).next_back().map(Version::describe).ok_or(40401),
             Operation::List(subject) => Ok(self.all(subject).map(Version::describe).collect()),
+            Operation::Restore(cluster) => {
+                let cluster = RestoredCluster::of(cluster).expect("a restore has created the cluster");
+                self.highest_id = cluster.skip_i32(self.highest_id as i32) as u64;
+                Ok(json!({}))
+            }
         }
     }
 

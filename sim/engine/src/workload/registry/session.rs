@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::ClusterId;
 use tidelog_protocol::rng::Rng;
 use tidelog_registry::DEFAULT_TOPIC;
 
@@ -31,11 +32,20 @@ pub(super) struct Session {
     states: States,
     ended: Vec<(Operation, Option<Json>)>,
     facts: Vec<Fact>,
+    knows_of_restore: bool,
 }
 
 impl Session {
     pub(super) fn new(context: u64) -> Self {
-        Self { context, awaited: 0, states: BTreeSet::from([Default::default()]), ended: Vec::new(), facts: Vec::new() }
+        let states = BTreeSet::from([Default::default()]);
+        Self { context, awaited: 0, states, ended: Vec::new(), facts: Vec::new(), knows_of_restore: false }
+    }
+
+    /// Adds the restore of the cluster to the current round, unless an earlier one had it.
+    pub(super) fn follow_restore(&mut self, cluster: ClusterId) {
+        if !std::mem::replace(&mut self.knows_of_restore, true) {
+            self.ended.push((Operation::Restore(cluster), Some(json!({}))));
+        }
     }
 
     pub(super) fn has_many_doubts(&self) -> bool {

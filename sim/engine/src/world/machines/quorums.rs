@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_properties::whitebox::RestoredGroup;
 use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 
 use super::Machines;
@@ -61,6 +62,29 @@ struct Group {
 pub(crate) struct Quorums(BTreeMap<RaftGroupId, Group>);
 
 impl Quorums {
+    /// Returns the state of a restored cluster whose brokers have not started. Its terms only increase from here.
+    pub(crate) fn restored(groups: &[RestoredGroup], hosts: &[Host]) -> Self {
+        let mut quorums = Self::default();
+        for RestoredGroup { id, index, replicas, voters } in groups {
+            let configuration = [voters.clone(), Vec::new()];
+            let group = quorums.group(*id);
+            group.committed = (Term(0), *index);
+            for &(node, id) in replicas {
+                let replica = Replica {
+                    id,
+                    disk: hosts[node.0 as usize - 1].config.directory,
+                    configuration: configuration.clone(),
+                    durable: group.committed,
+                    applied: *index,
+                    checkpoint: *index,
+                };
+                group.replicas.insert(node, replica);
+            }
+            group.latest = Some((*index, configuration));
+        }
+        quorums
+    }
+
     pub(crate) fn on_event(&mut self, host: &Host, event: &Event) {
         let node = host.config.node;
         let disk = host.config.directory;

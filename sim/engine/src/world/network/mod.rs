@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use tidelog_broker::effect::Input;
 use tidelog_broker::peer_protocol::Envelope;
-use tidelog_protocol::id::NodeId;
+use tidelog_protocol::id::{ClusterId, NodeId};
 use tidelog_protocol::rng::Rng;
 
 use super::SimEvent;
@@ -52,6 +52,8 @@ pub(crate) struct Network {
     pub(super) sent: Sent,
     pub(super) delayed: DelayedMessages,
     withheld: Vec<withheld::Withheld>,
+    /// The cluster that a restore has replaced. Its envelopes are long gone when the restored brokers start.
+    pub(super) lost_cluster: Option<ClusterId>,
 }
 
 /// The traffic while the lab was counting.
@@ -134,6 +136,7 @@ impl Network {
             sent: Sent::default(),
             delayed: DelayedMessages::new(scenario.seed, scenario.held),
             withheld: Vec::new(),
+            lost_cluster: None,
         }
     }
 
