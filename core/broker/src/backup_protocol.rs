@@ -116,9 +116,6 @@ pub(crate) struct Response {
     pub(crate) pins: Vec<Pin>,
     #[prost(bytes = "bytes", tag = "7")]
     pub(crate) bytes: Bytes,
-    /// Whether the feature level allows [`Step::Record`].
-    #[prost(bool, tag = "10")]
-    pub(crate) records_backups: bool,
     /// The locations that have received a backup of the cluster.
     #[prost(string, repeated, tag = "11")]
     pub(crate) stores: Vec<String>,

@@ -133,6 +133,7 @@ impl Run<'_> {
             let text = "the brokers belong to different clusters: check --bootstrap-server";
             return Err(Error::Refused(text.to_owned()).into());
         }
+        target.admission.confirm(io, &cut.image).await?;
         let (excluded, omitted) = self.exclude(&mut cut)?;
         if !self.retries.has_given_up(&cut.missing) {
             return Err(Setback::Lacking(cut.missing));

@@ -14,8 +14,10 @@ use super::format::{BackupId, Summary};
 use super::host::{Io, Op, Progress};
 use crate::backup_protocol::{Request, Step, Stored};
 use crate::controller::backups::LOCATION_BYTES_MAX;
+use crate::controller::image::Image;
 use crate::controller::restore;
 use crate::id::ClusterId;
+use crate::level::FeatureLevel;
 use crate::time::Duration;
 
 /// How long the command waits for each broker here. That exceeds the broker's wait for the controller.
@@ -34,8 +36,9 @@ pub struct Destination {
 pub(super) struct Admission {
     /// The cluster that was checked.
     pub(super) cluster: ClusterId,
-    /// The location to record, unless the cluster's feature level is too low for that.
-    location: Option<String>,
+    destination: Destination,
+    /// Whether the cluster had recorded the location when the store was checked.
+    is_remembered: bool,
     /// The other runs that had a marker when this one began.
     marked: BTreeSet<BackupId>,
 }
@@ -43,20 +46,26 @@ pub(super) struct Admission {
 /// Refuses a store that has lost the cluster's backups or belongs to another cluster, unless it is adopted.
 pub(super) async fn admit(io: &mut Io<'_>, attempt: &Attempt, destination: &Destination) -> Result<Admission, Error> {
     let described = cut::response(None, io.run(attempt.request(None, Step::Describe, None)).await)?;
-    let cluster = ClusterId(described.cluster[..].try_into().unwrap_or_default());
-    let location = &destination.location[..destination.location.floor_char_boundary(LOCATION_BYTES_MAX)];
-    let catalog = Catalog::read(io).await?;
-    if !destination.is_adopted {
-        let is_remembered = described.stores.iter().any(|store| store == location);
-        check(&catalog, cluster, location, is_remembered)?;
-    }
     // The run has no lease before its cut, but these requests show other backups that it is alive.
     io.renewals = attempt.brokers.iter().map(|node| attempt.request(Some(*node), Step::Renew, None)).collect();
-    let marked = catalog.markers.iter().map(|marker| marker.0).collect();
-    Ok(Admission { cluster, location: described.records_backups.then(|| location.to_owned()), marked })
+    let mut destination = destination.clone();
+    destination.location.truncate(destination.location.floor_char_boundary(LOCATION_BYTES_MAX));
+    let catalog = Catalog::read(io).await?;
+    let admission = Admission {
+        cluster: ClusterId(described.cluster[..].try_into().unwrap_or_default()),
+        is_remembered: described.stores.contains(&destination.location),
+        destination,
+        marked: catalog.markers.iter().map(|marker| marker.0).collect(),
+    };
+    check(&catalog, admission.cluster, &admission.destination, admission.is_remembered)?;
+    Ok(admission)
 }
 
-fn check(catalog: &Catalog, cluster: ClusterId, location: &str, is_remembered: bool) -> Result<(), Error> {
+fn check(catalog: &Catalog, cluster: ClusterId, destination: &Destination, is_remembered: bool) -> Result<(), Error> {
+    if destination.is_adopted {
+        return Ok(());
+    }
+    let location = &destination.location;
     let owners: Vec<ClusterId> = catalog.backups.iter().map(|(_, summary)| summary.cluster()).collect();
     if is_remembered {
         // An unreadable manifest may be this cluster's, and a new backup is then urgent.
@@ -80,6 +89,15 @@ fn check(catalog: &Catalog, cluster: ClusterId, location: &str, is_remembered: b
 }
 
 impl Admission {
+    /// Checks the store again if the image of a cut remembers it. The broker that described the cluster may be behind.
+    pub(super) async fn confirm(&mut self, io: &mut Io<'_>, image: &Image) -> Result<(), Error> {
+        if !self.is_remembered && image.backups.stores.contains(&self.destination.location) {
+            self.is_remembered = true;
+            check(&Catalog::read(io).await?, self.cluster, &self.destination, true)?;
+        }
+        Ok(())
+    }
+
     /// Returns the value for [`Summary::ended_run`]: the last marked run before all those that still send requests.
     pub(super) async fn find_ended_run(&self, io: &mut Io<'_>, attempt: &Attempt) -> u64 {
         if self.marked.is_empty() {
@@ -103,11 +121,13 @@ impl Admission {
 
     /// Has the cluster record a stored backup. A failure is only reported, because the backup can be restored anyway.
     pub(super) async fn record(&self, io: &mut Io<'_>, attempt: &Attempt, summary: &Summary) {
-        let Some(location) = &self.location else { return };
+        if summary.level < FeatureLevel::BACKUP_RECORDS.0 {
+            return;
+        }
         let mut reason = String::new();
         for node in attempt.brokers.iter().copied().map(Some).chain([None]) {
             let stored = Stored {
-                store: location.clone(),
+                store: self.destination.location.clone(),
                 age_ms: io.host.now().wall.0.saturating_sub(summary.time_ms).max(0).cast_unsigned(),
                 is_complete: summary.missing_partitions == 0,
             };

@@ -146,7 +146,6 @@ fn describe(cx: &Cx<'_>) -> Response {
     Response {
         brokers: brokers.map(|node| node.0).collect(),
         leaderless,
-        records_backups: image.level() >= FeatureLevel::BACKUP_RECORDS,
         stores: image.backups.stores.clone(),
         ..Response::default()
     }
