@@ -8,13 +8,17 @@ use bytes::Bytes;
 
 use super::Error;
 use super::format::{DAMAGED, Numbered};
-use super::host::{Io, Op};
+use super::host::{Failure, Io, Op};
 use crate::object_store::StoreCommand;
 
 /// Notes that a chunk is damaged, and returns whether the note is stored. The store may be read-only.
 pub(super) async fn note(io: &mut Io<'_>, chunk: Numbered) -> bool {
     let bytes = Bytes::from_static(b"damaged\n");
-    io.run(Op::Store(StoreCommand::Put { name: chunk.under(DAMAGED), bytes })).await.is_ok()
+    // Only a note that exists can be protected.
+    matches!(
+        io.run(Op::Store(StoreCommand::Put { name: chunk.under(DAMAGED), bytes })).await,
+        Ok(_) | Err(Failure::Protected(_))
+    )
 }
 
 /// Returns the chunks that have a note.
