@@ -24,6 +24,43 @@ fn backups_are_created_pruned_and_restored_while_brokers_crash() {
     }
 }
 
+/// Runs backups under all faults of their store, while the only replica of a partition is down for some seconds.
+fn outcome_with_store_faults(seed: u64, options: Options) -> Outcome {
+    let mut scenario = plain(seed, 14);
+    scenario.sizes.segment = 2 * 1024;
+    (scenario.topics[0].partitions, scenario.topics[0].replication) = (3, 1);
+    let backups = serde_json::json!({
+        "pause": SECOND / 2, "errors": 0, "chunk_shift": 1,
+        "harms": 400, "unmounts": 150, "retention": SECOND, "bandwidth": 1_000_000,
+    });
+    let variations = serde_json::json!({"focus": ["backups"], "backups": backups});
+    scenario.variations = serde_json::from_value(variations).expect("valid variations");
+    run((scenario, plan([(7, Fault::Kill { target: Target::Node(2), down: 6 * SECOND })])), options)
+}
+
+#[test]
+fn faults_of_the_store_and_offline_partitions_cost_only_what_they_touch() {
+    let mut missing = vec![
+        "backup_partial",
+        "backup_replaced_chunks",
+        "backup_damage_found",
+        "emptied_store_refused",
+        "protected_object_skipped",
+        "failed_backup_pruned",
+        "damaged_backup_restored",
+        "restored_after_failed_sync",
+    ];
+    for seed in 1..=20 {
+        let Outcome { verdict, findings, tally, .. } = outcome_with_store_faults(seed, Options::default());
+        assert_eq!(verdict, Verdict::Pass, "seed {seed}: {findings:?}");
+        missing.retain(|name| !tally.marks.contains_key(*name));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no run has reached {missing:?}");
+}
+
 #[test]
 fn run_continues_on_the_restored_cluster_and_finds_reused_ids() {
     let run_with = |options: Options| {

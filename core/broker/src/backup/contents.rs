@@ -166,6 +166,21 @@ impl Backup {
         self.pins.iter().map(|(group, pin)| (*group, Index(pin.index)))
     }
 
+    /// Returns the Raft group, the object and the positions of each extent.
+    pub fn extents(&self) -> Vec<(RaftGroupId, String, Range<u64>)> {
+        let mut extents = Vec::new();
+        for file in self.files.values() {
+            for extent in &file.extents {
+                extents.push((
+                    RaftGroupId(file.group),
+                    extent.chunk().under(format::CHUNKS),
+                    extent.at.into()..extent.end(),
+                ));
+            }
+        }
+        extents
+    }
+
     /// Returns the controller and all partitions.
     pub(super) fn groups(&self) -> impl Iterator<Item = RaftGroupId> + Clone {
         let partitions = self.image.topics().values().flat_map(|topic| &topic.partitions);

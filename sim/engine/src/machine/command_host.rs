@@ -11,12 +11,16 @@ use std::task::{Context, Poll, Waker};
 use tidelog_broker::backup::{Done, Failure, Host, Next, Op, Output, Progress};
 use tidelog_broker::commit_point::CommitPoint;
 use tidelog_broker::object_store::{StoreCommand, StoreError, StoreOutput};
-use tidelog_protocol::time::{Instant, Now};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Instant, Now};
 
 use super::store::ObjectStore;
 
 /// The length of a page of a listing.
 const PAGE_LEN: usize = 7;
+/// The duration of each operation of [`run_slowly`].
+const SLOW_OPERATION: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
@@ -30,10 +34,19 @@ pub(crate) struct Queues {
     pub(crate) reason: String,
     /// The commit point that the command has just passed.
     pub(crate) point: Option<CommitPoint>,
+    /// Whether the command has just warned that the cluster has not recorded its backup.
+    pub(crate) is_unrecorded: bool,
+    mutants: Mutants,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CommandHost(pub(crate) Rc<RefCell<Queues>>);
+
+impl CommandHost {
+    pub(crate) fn new(mutants: Mutants) -> Self {
+        Self(Rc::new(RefCell::new(Queues { mutants, ..Queues::default() })))
+    }
+}
 
 impl Host for CommandHost {
     fn now(&self) -> Now {
@@ -63,8 +76,13 @@ impl Host for CommandHost {
         match progress {
             Progress::Retrying(reason) => reason.clone_into(&mut queues.reason),
             Progress::Committing(point) => queues.point = Some(point),
+            Progress::Unrecorded(_) => queues.is_unrecorded = true,
             Progress::Bytes(..) => {}
         }
+    }
+
+    fn mutants(&self) -> Mutants {
+        self.0.borrow().mutants
     }
 }
 
@@ -85,6 +103,28 @@ pub(crate) fn run_offline<T>(command: impl AsyncFnOnce(&mut dyn Host) -> T, mut 
         let Queues { started, done, .. } = &mut *queues.borrow_mut();
         assert!(!started.is_empty(), "the command waits although it has no operation in flight");
         done.extend(started.drain(..).map(|(ticket, op)| (ticket, execute(op))));
+    }
+}
+
+/// Like [`run_offline`] on a slow link: the operations in flight end one by one, each after a minute, and in any order.
+pub(crate) fn run_slowly<T>(
+    mutants: Mutants,
+    rng: &mut Rng,
+    command: impl AsyncFnOnce(&mut dyn Host) -> T,
+    mut execute: impl FnMut(Op) -> Done,
+) -> T {
+    let mut host = CommandHost::new(mutants);
+    let queues = host.0.clone();
+    let mut command = pin!(command(&mut host));
+    loop {
+        if let Poll::Ready(result) = advance(command.as_mut()) {
+            return result;
+        }
+        let Queues { now, started, done, .. } = &mut *queues.borrow_mut();
+        assert!(!started.is_empty(), "the command waits although it has no operation in flight");
+        now.mono = now.mono + SLOW_OPERATION;
+        let (ticket, op) = started.swap_remove(rng.below(started.len() as u64) as usize);
+        done.push_back((ticket, execute(op)));
     }
 }
 

@@ -5,7 +5,6 @@ pub(crate) mod forged_envelopes;
 pub(crate) mod formats;
 pub(crate) mod outdated;
 pub(crate) mod recovery;
-pub(crate) mod restore;
 
 /// A failed robustness test. `stimulus` and `observed` complete the sentence "Broker 1 ...".
 #[derive(Debug)]

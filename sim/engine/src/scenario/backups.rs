@@ -1,4 +1,4 @@
-//! The backup workload: two operators create and prune backups in one store.
+//! The backup workload: two operators create, verify and prune backups in one store.
 
 use serde::{Deserialize, Serialize};
 use tidelog_protocol::rng::Rng;
@@ -20,6 +20,18 @@ pub(crate) struct BackupSpec {
     pub(crate) errors: u16,
     /// The size of a chunk, as a power of two that multiplies 1 KiB.
     pub(crate) chunk_shift: u8,
+    /// The share of the commands, per thousand, before which an object is damaged, lost, archived or protected.
+    #[serde(default)]
+    pub(crate) harms: u16,
+    /// The share of the backups, per thousand, that find an empty folder in place of their store.
+    #[serde(default)]
+    pub(crate) unmounts: u16,
+    /// For how many microseconds the store protects each new object.
+    #[serde(default)]
+    pub(crate) retention: u32,
+    /// The bytes per second of each operator's link to the store. 0 means no limit.
+    #[serde(default)]
+    pub(crate) bandwidth: u32,
 }
 
 impl Scenario {
@@ -30,6 +42,10 @@ impl Scenario {
                 pause: self.paced(rng.between(6 * SECOND, 16 * SECOND)) as u32,
                 errors: [0, 2, 10][rng.below(3) as usize],
                 chunk_shift: rng.between(1, 8) as u8,
+                harms: [0, 200, 500][rng.below(3) as usize],
+                unmounts: [0, 200][rng.below(2) as usize],
+                retention: if rng.per_mille(250) { rng.between(SECOND / 2, 5 * SECOND) as u32 } else { 0 },
+                bandwidth: if rng.per_mille(300) { rng.between(50_000, 1_000_000) as u32 } else { 0 },
             });
         }
     }

@@ -47,5 +47,5 @@ pub(super) fn draw_calm(scenario: &mut Scenario) {
     scenario.sizes.producers = super::raw::producers_max();
     scenario.groups.iter_mut().for_each(|group| (group.strays, group.sleeps) = (0, 0));
     scenario.variations.consumer_protocol.iter_mut().for_each(|spec| spec.misbehaviour = 0);
-    scenario.variations.backups.iter_mut().for_each(|spec| spec.errors = 0);
+    scenario.variations.backups.iter_mut().for_each(|spec| (spec.errors, spec.harms, spec.unmounts) = (0, 0, 0));
 }
