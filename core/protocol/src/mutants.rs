@@ -583,6 +583,18 @@ pub enum Mutant {
     DeadLetterUnconfirmed,
     /// A restored cluster continues with the terms of its backup.
     RestoreKeepsTerms,
+    /// A backup builds on a chunk that a verification has found damaged.
+    BackupIgnoresNotes,
+    /// A backup reuses a chunk of which it needs only a part.
+    BackupKeepsDeadBytes,
+    /// A prune deletes the chunks of a manifest that it cannot read.
+    PruneSkipsUnreadable,
+    /// A repeated restore keeps the files of a run whose sync has failed.
+    RestoreTrustsCache,
+    /// A partial restore names only the first gap of a partition.
+    RestoreHidesGap,
+    /// A backup accepts a store that has lost the backups of its cluster.
+    EmptiedStoreAccepted,
 }
 
 /// Selects the planted bug, if any.

@@ -128,7 +128,7 @@ impl Copier<'_, '_> {
             self.packer.end_chunk(self.io).await?;
             self.packer.reusable.distrust_noted(self.io).await?;
             let mut drafts = drafts(&mut local, &mut remote);
-            draft::drop_unfit_chunks(&mut drafts, &self.packer.reusable);
+            draft::drop_unfit_chunks(&mut drafts, &self.packer.reusable, self.io.host.mutants());
             if drafts.iter().all(|draft| draft.status == Status::Done) {
                 self.copied.files = drafts.iter().map(|draft| draft.to_file()).collect();
                 return Ok(());

@@ -18,6 +18,7 @@ use crate::controller::image::Image;
 use crate::controller::restore;
 use crate::id::ClusterId;
 use crate::level::FeatureLevel;
+use crate::mutants::Mutant;
 use crate::time::Duration;
 
 /// How long the command waits for each broker here. That exceeds the broker's wait for the controller.
@@ -50,6 +51,7 @@ pub(super) async fn admit(io: &mut Io<'_>, attempt: &Attempt, destination: &Dest
     io.renewals = attempt.brokers.iter().map(|node| attempt.request(Some(*node), Step::Renew, None)).collect();
     let mut destination = destination.clone();
     destination.location.truncate(destination.location.floor_char_boundary(LOCATION_BYTES_MAX));
+    destination.is_adopted |= io.host.mutants().planted(Mutant::EmptiedStoreAccepted);
     let catalog = Catalog::read(io).await?;
     let admission = Admission {
         cluster: ClusterId(described.cluster[..].try_into().unwrap_or_default()),

@@ -10,6 +10,7 @@ use super::extents::{BadExtents, ExtentReader};
 use super::format::{Extent, File};
 use super::host::{Io, Op, Progress, Reads};
 use crate::id::{FileId, FileIds};
+use crate::mutants::Mutant;
 
 /// The host keeps a file open until its sync, which could otherwise miss a failed writeback.
 const UNSYNCED_MAX: usize = 32;
@@ -76,7 +77,9 @@ pub(super) async fn download(
     if is_repeated {
         // After a failed writeback, a file reads back from the cache and syncs without an error, although the device
         // lacks its bytes. Only new files are durable for certain.
-        io.run(Op::Recopy(files.iter().map(|(id, file)| (*id, file.len())).collect())).await?;
+        if !io.host.mutants().planted(Mutant::RestoreTrustsCache) {
+            io.run(Op::Recopy(files.iter().map(|(id, file)| (*id, file.len())).collect())).await?;
+        }
         pieces = lacking(io, &pieces).await;
     }
     let mut done = total - size(&pieces);

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::format::{Extent, File, Kind, Numbered};
 use super::reusable::Reusable;
+use crate::mutants::{Mutant, Mutants};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Status {
@@ -108,14 +109,15 @@ impl Draft {
 /// Drops the extents in each chunk that is not trusted, or that has bytes which no draft needs.
 ///
 /// Such bytes may be erased records, and a prune deletes only whole chunks.
-pub(super) fn drop_unfit_chunks(drafts: &mut [&mut Draft], reusable: &Reusable) {
+pub(super) fn drop_unfit_chunks(drafts: &mut [&mut Draft], reusable: &Reusable, mutants: Mutants) {
     let mut needed: BTreeMap<Numbered, u64> = BTreeMap::new();
     for draft in drafts.iter() {
         for (_, extent) in &draft.stored {
             *needed.entry(extent.chunk()).or_default() += u64::from(extent.len);
         }
     }
+    let is_planted = mutants.planted(Mutant::BackupKeepsDeadBytes);
     for draft in drafts {
-        draft.retain_chunks(&|chunk| reusable.size_of(chunk) == Some(needed[&chunk]));
+        draft.retain_chunks(&|chunk| reusable.size_of(chunk).is_some_and(|size| size == needed[&chunk] || is_planted));
     }
 }

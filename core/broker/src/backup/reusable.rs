@@ -11,6 +11,7 @@ use super::damage;
 use super::format::{CHUNKS, Extent, File, Kind, Numbered};
 use super::host::{Failure, Io, Op, Reads};
 use super::pace::Pace;
+use crate::mutants::Mutant;
 use crate::object_store::StoreCommand;
 use crate::rng::mix;
 
@@ -107,6 +108,9 @@ impl Reusable {
 
     /// Stops trusting the chunks that another command has found damaged.
     pub(super) async fn distrust_noted(&mut self, io: &mut Io<'_>) -> Result<(), Error> {
+        if io.host.mutants().planted(Mutant::BackupIgnoresNotes) {
+            return Ok(());
+        }
         for chunk in damage::list(io).await? {
             if self.chunks.remove(&chunk).is_some() {
                 self.damaged += 1;

@@ -13,6 +13,7 @@ use super::host::Io;
 use super::segments::{Recovered, Segments};
 use crate::id::{FileKind, Offset};
 use crate::log::{LocalSegment, PortableLog, RebuiltSegment};
+use crate::mutants::Mutant;
 
 const WRITE_BYTES: usize = 4 * 1024 * 1024;
 
@@ -47,6 +48,9 @@ pub(super) async fn salvage(
     // The other nodes would start from all bad extents, and could lose more than this one has reported.
     if bad.count() > known {
         return Err(Error::Io("the store has failed to return an object twice: repeat the command".to_owned()));
+    }
+    if io.host.mutants().planted(Mutant::RestoreHidesGap) {
+        salvage.gaps.truncate(1);
     }
     Ok(salvage.gaps)
 }

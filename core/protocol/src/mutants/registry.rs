@@ -777,6 +777,28 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::BackupUnconfirmed, "backup-unconfirmed", "a broker confirms the pins of a backup that are outdated"),
     (Mutant::RestoreKeepsTerms, "restore-keeps-terms", "a restored cluster continues with the terms of its backup"),
     (Mutant::UnknownTopicEndsWait, "unknown-topic-ends-wait", "a fetch that names an unknown topic never waits"),
+    (
+        Mutant::BackupIgnoresNotes,
+        "backup-ignores-notes",
+        "a backup builds on a chunk that a verification has found damaged",
+    ),
+    (Mutant::BackupKeepsDeadBytes, "backup-keeps-dead-bytes", "a backup reuses a chunk of which it needs only a part"),
+    (
+        Mutant::PruneSkipsUnreadable,
+        "prune-skips-unreadable",
+        "a prune deletes the chunks of a manifest that it cannot read",
+    ),
+    (
+        Mutant::RestoreTrustsCache,
+        "restore-trusts-cache",
+        "a repeated restore keeps the files of a run whose sync has failed",
+    ),
+    (Mutant::RestoreHidesGap, "restore-hides-gap", "a partial restore names only the first gap of a partition"),
+    (
+        Mutant::EmptiedStoreAccepted,
+        "emptied-store-accepted",
+        "a backup accepts a store that has lost the backups of its cluster",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

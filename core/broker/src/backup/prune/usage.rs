@@ -10,6 +10,7 @@ use crate::backup::Error;
 use crate::backup::catalog::{self, Catalog};
 use crate::backup::format::{BackupId, Numbered, RUNS};
 use crate::backup::host::Io;
+use crate::mutants::Mutant;
 use crate::time::Timestamp;
 
 pub(super) struct Usage {
@@ -52,6 +53,7 @@ pub(super) async fn find(
                 // It was deleted after the listing. If its run has completed, the next pass finds the manifest.
                 Ok(None) => {}
                 Err(error @ Error::Io(_)) => return Err(error),
+                Err(_) if io.host.mutants().planted(Mutant::PruneSkipsUnreadable) => {}
                 Err(error) => {
                     let limit = last_source_start(catalog, run);
                     usage.unused.retain(|chunk| chunk.0.started() > limit);
