@@ -67,12 +67,6 @@ impl Token {
         Self { lost: None, ..self }
     }
 
-    /// The inverse of [`Self::undecided`], for a restore that has lost its consent.
-    #[must_use]
-    pub fn without_losses(self) -> Self {
-        Self { lost: Some(Positions::default()), ..self }
-    }
-
     /// Returns whether other nodes can be restored with this token.
     pub fn is_decided(&self) -> bool {
         self.lost.is_some()

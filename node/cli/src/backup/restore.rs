@@ -130,8 +130,10 @@ fn choose_token(args: &RestoreArgs, backup: &Backup, continued: Option<Token>) -
     };
     // Other nodes may have used a decided token, and must not join a cluster that has other records.
     let is_shared = |token: &Token| token.is_decided() && token.nodes().len() > 1;
+    // An undecided restore may have left segments out of the remote store, so it continues only with consent.
+    let can_continue = |token: &Token| if args.allow_partial { !is_shared(token) } else { token.is_decided() };
     let token = match continued {
-        Some(token) if fits(&token) && !(args.allow_partial && is_shared(&token)) => token,
+        Some(token) if fits(&token) && can_continue(&token) => token,
         replaced => {
             if let Some(replaced) = replaced.filter(is_shared) {
                 warn!(
@@ -143,11 +145,7 @@ fn choose_token(args: &RestoreArgs, backup: &Backup, continued: Option<Token>) -
             exclude(Token::new(backup.id, u64::from_le_bytes(random()), nodes).ok_or_else(invalid)?)
         }
     };
-    Ok(match args.allow_partial {
-        true => token.undecided(),
-        false if token.is_decided() => token,
-        false => token.without_losses(),
-    })
+    Ok(if args.allow_partial { token.undecided() } else { token })
 }
 
 pub(super) fn run(args: &RestoreArgs) -> Result<(), CommandError> {
