@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Cx, Replica, Replicas, deleted_logs};
+use super::retiring::Retiring;
+use super::{Cx, Part, Replica, Replicas};
 use crate::backup_protocol::{Pin, PinnedRange};
 use crate::event::Event;
 use crate::id::{FileId, FileIds, Index, RaftGroupId};
 use crate::level::FeatureLevel;
-use crate::log::{BACKUP_READS, PinnedSnapshot, SnapshotReadId};
+use crate::log::{self, BACKUP_READS, Log, PinnedSnapshot, SnapshotReadId};
 use crate::mutants::Mutant;
 use crate::requests::backup::PinAction;
 use crate::requests::{Outcome, Waiter};
@@ -29,6 +30,34 @@ pub(super) struct BackupPin {
     run: u64,
     index: Index,
     pub(super) snapshot: PinnedSnapshot,
+}
+
+/// What is left of a replica that was deleted while it was pinned. Only its retirement waits, so a crash
+/// leaves orphans that the next start removes.
+#[derive(Debug)]
+pub(super) struct DeletedLog {
+    /// Has no segments, but reads the pinned files, and keeps their batches in bulk files from being freed.
+    pub(super) log: Log,
+    pub(super) pins: Vec<BackupPin>,
+    /// The retirement that follows the last pin.
+    pub(super) retiring: Retiring,
+}
+
+impl DeletedLog {
+    /// Takes the pins of a replica, and returns them with the log that serves them, if it has any.
+    pub(super) fn take_pins(replica: &mut Replica) -> Option<(Vec<BackupPin>, Log)> {
+        if replica.backup_pins.is_empty() || !replica.machine.log.is_usable() {
+            return None;
+        }
+        let pins = std::mem::take(&mut replica.backup_pins);
+        let log = log::reader_of(&replica.machine.log, pins.iter().map(|pin| &pin.snapshot));
+        Some((pins, log))
+    }
+
+    /// Returns whether a disk operation is its own, and not one that the replica has left in flight.
+    pub(super) fn has_issued(&self, part: Part, tag: u64) -> bool {
+        part == Part::Log && self.log.purpose_of(tag).is_some()
+    }
 }
 
 /// Keeps the partitions from appending proposals.
@@ -51,7 +80,7 @@ pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction
         PinAction::Pin { run, groups } => {
             // The cut that begins cannot have a topic that is deleted already.
             if groups.is_none() {
-                deleted_logs::release(replicas, |pin| pin.run == run);
+                release_deleted(replicas, |pin| pin.run == run);
             }
             let groups = groups.unwrap_or_else(|| led(replicas).map(|(group, _)| group).collect());
             return Some(pin_slice(replicas, run, groups, Budget::new(cx.config.settings.slice_units)));
@@ -71,7 +100,7 @@ pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction
         PinAction::Scrub(group) => replicas.scrub_first(group),
         PinAction::Release { run } => {
             release(replicas, |pin, _| pin.run == run);
-            deleted_logs::release(replicas, |pin| pin.run == run);
+            release_deleted(replicas, |pin| pin.run == run);
         }
     }
     None
@@ -144,7 +173,7 @@ fn read(replicas: &mut Replicas, waiter: Waiter, run: u64, range: PinnedRange) -
 }
 
 /// Ends the selected pins, and returns whether there were any.
-fn release(replicas: &mut Replicas, selects: impl Fn(&BackupPin, &crate::log::Log) -> bool) -> bool {
+fn release(replicas: &mut Replicas, selects: impl Fn(&BackupPin, &Log) -> bool) -> bool {
     let mut has_released = false;
     for (group, replica) in &mut replicas.running {
         if replica.unpin_backups(&selects) {
@@ -155,10 +184,26 @@ fn release(replicas: &mut Replicas, selects: impl Fn(&BackupPin, &crate::log::Lo
     has_released
 }
 
+/// Ends the selected pins of deleted logs, and retires those that have none left. Returns whether there were any.
+fn release_deleted(replicas: &mut Replicas, selects: impl Fn(&BackupPin) -> bool) -> bool {
+    let mut has_released = false;
+    for deleted in replicas.deleted_logs.values_mut() {
+        for pin in deleted.pins.extract_if(.., |pin| selects(pin)) {
+            deleted.log.unpin_snapshot(&pin.snapshot);
+            has_released = true;
+        }
+    }
+    for (group, mut deleted) in replicas.deleted_logs.extract_if(.., |_, deleted| deleted.pins.is_empty()) {
+        replicas.reclaimer.remove_log(&mut deleted.log);
+        replicas.retiring.insert(group, deleted.retiring);
+    }
+    has_released
+}
+
 /// Ends the pins that keep removed files on a disk that lacks space.
 pub(crate) fn free_space(replicas: &mut Replicas, cx: &mut Cx<'_>) {
     let kept_segments = release(replicas, |pin, log| pin.snapshot.keeps_removed_files(log));
-    let kept_topics = deleted_logs::release(replicas, |_| true);
+    let kept_topics = release_deleted(replicas, |_| true);
     if kept_segments || kept_topics {
         cx.out.event(Event::Note("the disk lacks space, so the deleted files of a running backup are released".into()));
     }
@@ -176,7 +221,7 @@ impl Replica {
     }
 
     /// Ends the selected pins of backups, and returns whether there were any.
-    pub(super) fn unpin_backups(&mut self, selects: impl Fn(&BackupPin, &crate::log::Log) -> bool) -> bool {
+    pub(super) fn unpin_backups(&mut self, selects: impl Fn(&BackupPin, &Log) -> bool) -> bool {
         let log = &mut self.machine.log;
         let ended: Vec<BackupPin> = self.backup_pins.extract_if(.., |pin| selects(pin, log)).collect();
         ended.iter().for_each(|pin| log.unpin_snapshot(&pin.snapshot));

@@ -11,9 +11,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::backup::DeletedLog;
 use super::batch_cache::{self, BatchCache};
 use super::compaction::Compactions;
-use super::deleted_logs::{DeletedLog, DeletedLogs};
 use super::erasure::Eraser;
 use super::follower_lag::FollowerLag;
 use super::kept_files::KeptFiles;
@@ -21,6 +21,7 @@ use super::moves::LocalMoves;
 use super::quiescence::Quiescence;
 use super::reclaim::Reclaimer;
 use super::recovering::ReplayBacklog;
+use super::retiring::Retiring;
 use super::scrub::Scrubber;
 use super::suspended::Suspended;
 use super::table_sizes::TableSizes;
@@ -47,16 +48,6 @@ use crate::peer_protocol::{GroupMessage, SnapshotMessage};
 use crate::raft::RaftGroup;
 use crate::time::Instant;
 use crate::work_limits::WorkLimit;
-
-/// The files of a removed replica. They are deleted once the journal has durably dropped the Raft group and no disk
-/// operation uses them.
-#[derive(Debug)]
-pub(super) struct Retiring {
-    forgotten: Ticket,
-    pub(super) files: BTreeSet<FileId>,
-    /// The number of disk operations in flight on these files.
-    outstanding: u64,
-}
 
 /// An outgoing message for another broker.
 #[derive(Debug)]
@@ -131,7 +122,7 @@ pub(crate) struct Replicas {
     /// Whether entries were dropped since the last tick, because they were larger than the free space.
     pub(crate) dropped_for_space: bool,
     pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
-    pub(super) deleted_logs: DeletedLogs,
+    pub(super) deleted_logs: BTreeMap<RaftGroupId, DeletedLog>,
     pub(crate) suspended: Suspended,
     pub(crate) kept_files: KeptFiles,
     /// The replicas that need ticks. The others are idle.
