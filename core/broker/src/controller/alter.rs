@@ -16,7 +16,6 @@ use super::image::{Image, Rejection};
 use super::loggers::Loggers;
 use super::{COMMAND_BYTES_MAX, apply, configs, names, retention};
 use crate::collections::{CollectTree, count_each};
-use crate::id::NodeId;
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResourceResponse, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -24,7 +23,6 @@ use crate::kafka::messages::{
 };
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
-use crate::state_memory::{StateUsage, limit_growth};
 
 /// The next step for one resource of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -275,13 +273,13 @@ pub fn partition_steps(
     request: &CreatePartitionsRequest,
     next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
-    partition_steps_within(image, &[], request, next_origin)
+    partition_steps_within(image, &|_| {}, request, next_origin)
 }
 
-/// Like [`partition_steps`], given the `reports` on the brokers' memory.
+/// Like [`partition_steps`], on a broker that can `limit` a command to the free memory.
 pub(crate) fn partition_steps_within(
     image: &Image,
-    reports: &[(NodeId, StateUsage)],
+    limit: &dyn Fn(&mut CreatePartitions),
     request: &CreatePartitionsRequest,
     mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
@@ -309,7 +307,7 @@ pub(crate) fn partition_steps_within(
             partitions_max: None,
         };
         if request.validate_only {
-            limit_growth(&mut create, image, reports);
+            limit(&mut create);
         }
         let empty = topic.assignments.as_ref().is_some_and(Vec::is_empty);
         if request.validate_only

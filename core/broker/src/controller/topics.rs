@@ -11,7 +11,7 @@ use super::image::{Applied, Image, Rejection};
 use super::responses::{METADATA_LOG, is_internal};
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
 use crate::collections::{CollectTree, count_each};
-use crate::id::{NodeId, TopicId};
+use crate::id::TopicId;
 use crate::kafka::Shared;
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
@@ -19,7 +19,6 @@ use crate::kafka::messages::{
     DeleteTopicsRequest,
 };
 use crate::limits::TOPIC_PARTITIONS_MAX;
-use crate::state_memory::{StateUsage, limit_topic};
 
 /// The next step for one topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Debug)]
@@ -58,15 +57,15 @@ pub fn create_steps(
     request: &CreateTopicsRequest,
     next_origin: impl FnMut() -> Origin,
 ) -> Vec<CreateStep> {
-    create_steps_within(image, (defaults, broker), true, &[], request, next_origin)
+    create_steps_within(image, (defaults, broker), true, &|_| {}, request, next_origin)
 }
 
-/// Like [`create_steps`], on a broker that may lack an object store, and has `reports` on the brokers' memory.
+/// Like [`create_steps`], on a broker that may lack an object store, and can `limit` a command to the free memory.
 pub(crate) fn create_steps_within(
     image: &Image,
     (defaults, broker): (Defaults, &Overrides),
     has_store: bool,
-    reports: &[(NodeId, StateUsage)],
+    limit: &dyn Fn(&mut CreateTopic),
     request: &CreateTopicsRequest,
     mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<CreateStep> {
@@ -95,7 +94,7 @@ pub(crate) fn create_steps_within(
                 image,
                 (defaults, broker),
                 has_store,
-                reports,
+                limit,
                 topic,
                 request.validate_only,
                 &mut next_origin,
@@ -114,7 +113,7 @@ fn create_step(
     image: &Image,
     (defaults, broker): (Defaults, &Overrides),
     has_store: bool,
-    reports: &[(NodeId, StateUsage)],
+    limit: &dyn Fn(&mut CreateTopic),
     topic: &CreatableTopic,
     validate_only: bool,
     next_origin: &mut impl FnMut() -> Origin,
@@ -164,7 +163,7 @@ fn create_step(
         return Err(earlier.unwrap_or_else(|| Rejection::new(ErrorCode::InvalidConfig, message)));
     }
     if validate_only {
-        limit_topic(&mut create, image, reports);
+        limit(&mut create);
         let shape = image.validate_create(&create)?;
         let defaults = image.topic_defaults(create.origin.node, broker);
         let configs = describe::created_configs(&create.configs, defaults, image.level());

@@ -19,6 +19,7 @@ use crate::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, IncrementalAlterableConfig,
 };
+use crate::state_memory::limit_growth;
 use crate::time::Instant;
 
 /// The timeout for requests that carry none. It equals the default request timeout of Kafka's clients.
@@ -162,7 +163,7 @@ impl Alterations {
         let resources = request.topics.iter().map(|topic| (0, topic.name.clone())).collect();
         let reports = cx.view.state_usages();
         self.start(cx, key, (caller, Api::CreatePartitions, request.timeout_ms), resources, |image, next_origin| {
-            alter::partition_steps_within(image, reports, request, next_origin)
+            alter::partition_steps_within(image, &|create| limit_growth(create, image, reports), request, next_origin)
         });
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::handler::Handler;
 use super::pending::{Key, Progress, Table, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
-use crate::controller::command::{Command, TopicKind, TopicRef};
+use crate::controller::command::{Command, CreateTopic, TopicKind, TopicRef};
 use crate::controller::describe;
 use crate::controller::image::{Applied, Rejection};
 use crate::controller::topics::{self, CreateStep, DeleteStep};
@@ -22,6 +22,7 @@ use crate::kafka::messages::{
 };
 use crate::limits::TOPIC_PARTITIONS_MAX;
 use crate::mutants::Mutant;
+use crate::state_memory::limit_topic;
 use crate::time::Instant;
 
 pub(super) const CONTROLLER_TIMEOUT_MESSAGE: &str = "Timed out waiting for the controller.";
@@ -159,7 +160,8 @@ impl Topics {
         let origin = || origins.next().expect("an origin was allocated for each topic");
         let defaults = (cx.config.settings.defaults, &cx.config.settings.topics);
         let has_store = cx.config.settings.store.is_some();
-        let steps = topics::create_steps_within(image, defaults, has_store, cx.view.state_usages(), request, origin);
+        let limit = |create: &mut CreateTopic| limit_topic(create, image, cx.view.state_usages());
+        let steps = topics::create_steps_within(image, defaults, has_store, &limit, request, origin);
         let deadline = cx.deadline(request.timeout_ms);
         let mut parts = Vec::new();
         for step in steps {
