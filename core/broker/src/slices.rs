@@ -10,7 +10,7 @@ pub(crate) const SLICE_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) const SLICE_UNITS: usize = 4_000;
 
 /// A scan of this many items is cheap enough to follow every change.
-const SMALL_SCAN_ITEMS: usize = 1_000;
+pub(crate) const SMALL_SCAN_ITEMS: usize = 1_000;
 
 /// Returns the least time between two scans of `items` items that changes have caused. It grows with their number, so
 /// that a stream of changes costs the same share of the broker's time in a cluster of any size.

@@ -126,6 +126,25 @@ fn first_step(cx: &Cx<'_>, image: &Image, mode: Mode, partition: &PartitionInfo)
     Err(Rejection::new(ErrorCode::PreferredLeaderNotAvailable, format!("{obstacle} broker {preferred}.")))
 }
 
+/// Returns the partitions that may need an election, by the names of their topics.
+fn candidates(view: &dyn View, image: &Image, mode: Option<Mode>) -> Vec<(String, Vec<i32>)> {
+    let is_settled = |partition: &PartitionInfo| match mode {
+        Some(Mode::Preferred) => leader_of(view, partition) == Some(partition.replicas[0].0),
+        Some(Mode::Unclean { .. }) => view.has_serving_leader(partition.group),
+        None => false,
+    };
+    let mut candidates = Vec::new();
+    for topic in image.topics().values() {
+        let unsettled = (0..).zip(&topic.partitions).filter(|(_, partition)| !is_settled(partition));
+        let indexes: Vec<i32> = unsettled.map(|(index, _)| index).collect();
+        if !indexes.is_empty() {
+            candidates.push((topic.name.clone(), indexes));
+        }
+    }
+    candidates.shared_sort();
+    candidates
+}
+
 /// Returns the state of a partition's replicas, or a broker that is not fenced and has not responded to the inquiry.
 fn reports<'a>(
     view: &'a dyn View,
@@ -302,7 +321,7 @@ impl Elections {
         };
         let requested: Vec<(String, Vec<i32>)> = match request.topic_partitions {
             Some(topics) => topics.into_iter().map(|topic| (topic.topic, topic.partitions)).collect(),
-            None => image.topics_by_name().map(|it| (it.name.clone(), (0..it.partition_count()).collect())).collect(),
+            None => candidates(view, image, mode),
         };
         let mut response = ElectLeadersResponse::default();
         let mut open = BTreeMap::new();

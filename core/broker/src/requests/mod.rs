@@ -34,6 +34,7 @@ mod leader_epoch;
 mod list_offsets;
 mod listeners;
 pub(crate) mod listing_size;
+mod log_dirs;
 mod markers;
 mod members;
 mod memory_pool;
@@ -129,6 +130,7 @@ register_handlers! {
     share_offsets: share_offsets::ShareOffsetQueries => ShareOffsets = 43;
     descriptions: describe_configs::Descriptions => DescribeConfigs = 60;
     backups: backup::Backups => Backup = 61;
+    log_dirs: log_dirs::LogDirs => LogDirs = 62;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -509,7 +511,7 @@ impl Requests {
                 self.changed = true;
             }
             RequestBody::DeleteRecords(request) => handlers.deletions.start(cx, key, caller, request),
-            RequestBody::DescribeLogDirs(request) => replicas::describe_log_dirs(cx, &caller, &request),
+            RequestBody::DescribeLogDirs(request) => handlers.log_dirs.start(cx, caller, &request),
             RequestBody::DescribeProducers(request) => replicas::describe_producers(cx, &caller, request),
             RequestBody::DescribeAcls(request) => acls::describe(cx, &caller, request),
             RequestBody::CreateAcls(request) => {

@@ -283,3 +283,20 @@ fn full_disk_is_reported_until_space_returns() {
     cluster.pass(Duration::from_secs(3));
     assert!(!cluster.metrics(ONE).is_disk_full);
 }
+
+#[test]
+fn concurrent_requests_for_many_log_sizes_wait_for_slices_and_are_complete() {
+    let mut cluster = start(1);
+    assert_eq!(cluster.create(ONE, CONN, ("wide", 1_100, 1), &[]), 0);
+    let conns = [(); 3].map(|()| cluster.connect_to(ONE));
+    for conn in conns {
+        cluster.send(ONE, conn, 4, &DescribeLogDirsRequest { topics: None }.into());
+        assert!(cluster.take_response(conn).is_none());
+    }
+    cluster.pass(Duration::from_millis(100));
+    for conn in conns {
+        let response = body_of!(DescribeLogDirs, cluster.take_response(conn).expect("the scans have ended"));
+        let wide = response.results[0].topics.iter().find(|topic| topic.name == "wide").expect("the topic is listed");
+        assert!(wide.partitions.iter().map(|partition| partition.partition_index).eq(0..1_100));
+    }
+}

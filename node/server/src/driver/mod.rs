@@ -46,6 +46,10 @@ use event_log::EventLog;
 
 /// Readiness checks are spaced by this multiple of their duration, which limits them to 5% of the driver's time.
 const READY_CHECK_BACKOFF: u64 = 20;
+/// A step takes no further inputs after this time, because a request can name thousands of partitions. It reads the
+/// clock once for so many inputs.
+const BATCH_TIME_MAX: time::Duration = time::Duration::from_millis(5);
+const BATCH_CLOCK_EVERY: usize = 4;
 /// Queries can be long, and any client of the admin port can cause them. So they take turns like a connection.
 const OPERATOR: Origin = Origin::Client(ConnId(u64::MAX), Class::Other);
 
@@ -371,9 +375,14 @@ impl Driver {
         let now = self.clock.now();
         let count_max = if first.is_batchable() { BATCH_MESSAGES_MAX } else { 1 };
         let mut first = Some(first);
+        let mut taken = 0;
         let inputs = std::iter::from_fn(|| {
+            taken += 1;
             let message = match first.take() {
                 Some(first) => first,
+                None if taken % BATCH_CLOCK_EVERY == 0 && self.clock.now().mono.since(now.mono) > BATCH_TIME_MAX => {
+                    return None;
+                }
                 None => self.queue.pop_if(self.full, Message::is_batchable)?,
             };
             let (input, frame, _reservation) = match message {

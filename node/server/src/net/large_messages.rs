@@ -29,6 +29,11 @@ pub(super) fn is_large_response(body: &ResponseBody) -> bool {
         ResponseBody::DescribeTopicPartitions(it) => has_many(&it.topics, |topic| topic.partitions.len()),
         ResponseBody::CreateTopics(it) => has_many(&it.topics, |topic| topic.configs.as_deref().map_or(0, Vec::len)),
         ResponseBody::DescribeConfigs(it) => has_many(&it.results, |result| result.configs.len()),
+        ResponseBody::DescribeLogDirs(it) => {
+            it.results.iter().any(|directory| has_many(&directory.topics, |topic| topic.partitions.len()))
+        }
+        ResponseBody::ElectLeaders(it) => has_many(&it.replica_election_results, |topic| topic.partition_result.len()),
+        ResponseBody::ListConfigResources(it) => it.config_resources.len() > RESPONSE_ITEMS,
         ResponseBody::ListGroups(it) => it.groups.len() > RESPONSE_ITEMS,
         ResponseBody::ListTransactions(it) => it.transaction_states.len() > RESPONSE_ITEMS,
         ResponseBody::DescribeGroups(it) => has_many(&it.groups, |group| group.members.len()),

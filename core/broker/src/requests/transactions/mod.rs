@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 
 use super::coordinator::partitions;
 use super::handler::Handler;
-use super::pending::{Key, Table, Wait};
+use super::pending::{Key, NEXT_SLICE, Table, Wait};
 use super::producer_ids::IdBlock;
+use super::unfinished::Unfinished;
 use super::view::View;
 use super::{Action, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
@@ -38,6 +39,8 @@ pub(super) struct TransactionCoordinator {
     /// The client requests whose operations are queued or in flight. The shards time them out.
     requests: BTreeMap<Key, ClientRequest>,
     queries: Table<Query>,
+    /// Confirmed listings of many ids. A read barrier can confirm hundreds at once, so they are built in slices.
+    listings: Unfinished<Query>,
 }
 
 impl TransactionCoordinator {
@@ -159,11 +162,11 @@ impl Handler for TransactionCoordinator {
     /// Only queries have exact deadlines. The shards check their timers on every tick.
     #[inline]
     fn first_deadline(&self) -> Option<(Instant, Key)> {
-        self.queries.first_deadline()
+        self.queries.first_deadline().into_iter().chain(self.listings.deadline()).min()
     }
 
     fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
-        self.finish_query(cx, key);
+        if key == NEXT_SLICE { self.continue_listings(cx) } else { self.finish_query(cx, key) }
     }
 
     fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
@@ -181,6 +184,7 @@ impl Handler for TransactionCoordinator {
 
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.queries.check(now, Query::waits, all);
+        all.extend(self.listings.iter().map(|_| Wait::Slice));
         let rounds = self.shared.rounds.iter();
         all.extend(
             rounds.map(|(key, (partition, _))| Wait::Group(Waiter::new(Kind::Transactions, *key, 0), *partition)),

@@ -21,11 +21,15 @@ use crate::re2::{self, Subject};
 use crate::requests::coordinator::leadership::Leadership;
 use crate::requests::coordinator::{partition_of, partitions, partitions_of};
 use crate::requests::{Caller, Cx, Key, Kind, Outcome, Wait, Waiter};
+use crate::slices::Budget;
 
 /// Kafka's states that tidelog never reports. A filter may still name them.
 const OTHER_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 /// The maximum size of a compiled pattern, which bounds the time to match one id.
 const COMPILED_PATTERN_BYTES_MAX: usize = 64 * 1024;
+
+/// A listing of more ids waits for a slice.
+const IMMEDIATE_IDS_MAX: usize = 100;
 
 /// A pending read-only request.
 #[derive(Debug)]
@@ -38,6 +42,13 @@ pub(super) struct Query {
 impl Query {
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         self.leadership.waits(Kind::TransactionsQuery, key)
+    }
+
+    /// Returns the number of ids that a listing visits.
+    fn listed_ids(&self, cx: &Cx<'_>) -> usize {
+        let RequestBody::ListTransactions(_) = self.body else { return 0 };
+        let tables = self.leadership.confirmed().filter_map(|partition| cx.view.transactions(partition));
+        tables.map(|table| table.len()).sum()
     }
 }
 
@@ -69,7 +80,28 @@ impl TransactionCoordinator {
 
     /// Stops waiting for read barriers, and responds.
     pub(super) fn finish_query(&mut self, cx: &mut Cx<'_>, key: Key) {
-        let Some(Query { caller, body, leadership }) = self.queries.remove(key) else { return };
+        let Some(query) = self.queries.remove(key) else { return };
+        if query.listed_ids(cx) > IMMEDIATE_IDS_MAX {
+            return self.listings.push(query, cx.now.mono);
+        }
+        self.respond(cx, query);
+    }
+
+    /// Responds to as many listings as fit into a slice.
+    pub(super) fn continue_listings(&mut self, cx: &mut Cx<'_>) {
+        let mut budget = Budget::new(cx.config.settings.slice_units);
+        for (query, _) in self.listings.start_slice(cx) {
+            if budget.is_spent() {
+                self.listings.push(query, cx.now.mono);
+            } else {
+                budget.spend(query.listed_ids(cx));
+                self.respond(cx, query);
+            }
+        }
+    }
+
+    fn respond(&self, cx: &mut Cx<'_>, query: Query) {
+        let Query { caller, body, leadership } = query;
         match body {
             RequestBody::DescribeTransactions(request) => {
                 // Each id is described once, so that a small request cannot cause a huge response.
