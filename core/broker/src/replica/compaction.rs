@@ -224,6 +224,9 @@ impl Replicas {
     /// Runs on each tick. Checks the coordinator partitions that have rolled a segment, and queues those that
     /// are behind their target. Idle partitions are not visited.
     pub(super) fn schedule_offsets_compaction(&mut self, now: Option<Timestamp>, stamp: Timestamp, cx: &Cx<'_>) {
+        if !self.tick_round.is_new() {
+            return;
+        }
         let mut rolled = Vec::new();
         for group in &self.ticking {
             let Some(replica) = self.running.get(group).filter(|it| it.machine.is_coordinator()) else { continue };

@@ -28,6 +28,7 @@ mod recovering;
 mod repair;
 mod retention;
 mod retiring;
+pub(crate) mod route_digests;
 mod scattering;
 mod scrub;
 mod set;
@@ -137,6 +138,8 @@ pub(crate) struct Replica {
     cache_bytes: u64,
     /// Its part of [`Replicas::table_sizes`].
     table_bytes: u64,
+    /// Its part of [`Replicas::route_digests`].
+    route_digest: u64,
     mutants: Mutants,
     /// Whether the assertions for tests are on.
     checks: bool,
@@ -228,6 +231,7 @@ impl Replica {
             applied_bytes: 0,
             cache_bytes: 0,
             table_bytes: 0,
+            route_digest: 0,
             mutants,
             checks,
             transfer: Transfer::default(),

@@ -289,6 +289,9 @@ impl Replicas {
 
     /// Advances the repair of every damaged replica by one tick.
     pub(crate) fn repair_tick(&mut self, cx: &mut Cx<'_>) {
+        if !self.tick_round.is_new() {
+            return;
+        }
         let ticking = self.ticking.iter().filter_map(|group| self.get(*group));
         let damaged = ticking.filter(|replica| replica.is_damaged() || replica.repair.reported);
         let groups: Vec<RaftGroupId> = damaged.map(|replica| replica.raft.id()).collect();

@@ -22,6 +22,7 @@ use super::quiescence::Quiescence;
 use super::reclaim::Reclaimer;
 use super::recovering::ReplayBacklog;
 use super::retiring::Retiring;
+use super::route_digests::{self, RouteDigests};
 use super::scrub::Scrubber;
 use super::suspended::Suspended;
 use super::table_sizes::TableSizes;
@@ -151,6 +152,7 @@ pub(crate) struct Replicas {
     pub(crate) moves: LocalMoves,
     pub(crate) loads: Loads,
     pub(crate) table_sizes: TableSizes,
+    pub(super) route_digests: RouteDigests,
     pub(crate) reclaimer: Reclaimer,
     pub(super) eraser: Eraser,
     pub(crate) follower_lag: FollowerLag,
@@ -290,6 +292,7 @@ impl Replicas {
             self.reclaimer.remove_log(&mut replica.machine.log);
             self.window_bytes -= replica.raft.window_bytes();
             self.table_sizes.remove(&replica);
+            self.route_digests.remove(&replica);
             let files = replica.machine.log.files().chain(replica.transfer.files()).collect();
             (files, Tokens::of(replica.raft.abandon()))
         } else {
@@ -521,6 +524,7 @@ impl Replicas {
         assert_eq!(window_bytes, self.window_bytes, "the total size of in-memory entries is correct");
         let table_bytes: u64 = self.running.values().map(|replica| replica.table_bytes).sum();
         assert_eq!(table_bytes, self.table_sizes.bytes, "the total size of the tables is correct");
+        route_digests::check(self);
         let unwritten: u64 = self.loads.groups.values().map(|load| load.unwritten_bytes).sum();
         assert_eq!(unwritten, self.loads.unwritten_bytes, "the total of unwritten bytes matches the per-replica loads");
         assert!(self.messages.is_empty(), "no outgoing message is left queued");

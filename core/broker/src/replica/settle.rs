@@ -66,7 +66,9 @@ impl Replicas {
             shares.tick();
         }
         self.tick_round.request();
-        self.continue_tick(cx)
+        let campaigning = self.continue_tick(cx);
+        self.tick_round.end_tick();
+        campaigning
     }
 
     /// Returns when to call [`Self::continue_tick`], if replicas are waiting for their tick.
@@ -86,6 +88,7 @@ impl Replicas {
         for group in self.tick_round.take_slice(cx.now.mono, &self.ticking, interval, cx.config.settings.slice_units) {
             if let Some(replica) = self.running.get_mut(&group) {
                 self.table_sizes.measure(replica);
+                self.route_digests.update(replica);
             }
             self.limit_scattering(group, cx);
             if self.is_idle(group, cx.config) || self.quiesce(group, level, cx.config) {
@@ -133,6 +136,7 @@ impl Replicas {
             if replica.raft.lost(node) {
                 self.dirty.insert(*group);
             }
+            self.route_digests.update(replica);
         }
     }
 

@@ -21,12 +21,26 @@ pub(super) struct TickRound {
     /// Whether the broker has ticked since the round began.
     is_due: bool,
     next_slice: Option<Instant>,
+    /// Whether a round has begun since the end of the previous tick, and whether one had by the end of the latest.
+    has_begun: bool,
+    is_new: bool,
 }
 
 impl TickRound {
     /// Requests a round. If one is in progress, the next follows it.
     pub(super) fn request(&mut self) {
         self.is_due = true;
+    }
+
+    /// Ends the step of the broker's tick.
+    pub(super) fn end_tick(&mut self) {
+        self.is_new = std::mem::take(&mut self.has_begun);
+    }
+
+    /// Returns whether this is the first tick of a round. Other scans of all ticking replicas run only then. Otherwise a
+    /// broker whose rounds take several ticks would spend its time on those scans, and fall further behind.
+    pub(super) fn is_new(&self) -> bool {
+        self.is_new
     }
 
     pub(super) fn next_slice(&self) -> Option<Instant> {
@@ -47,6 +61,7 @@ impl TickRound {
         }
         if self.remaining.is_empty() && std::mem::take(&mut self.is_due) {
             self.remaining.extend(ticking.iter().copied());
+            self.has_begun = true;
             // One slice is left unused, because each starts a little late.
             let slices = (interval.0 / SLICE_INTERVAL.0).saturating_sub(1).max(1) as usize;
             self.per_slice = ticking.len().div_ceil(slices).max(slice_units / REPLICA_UNITS);
@@ -102,6 +117,19 @@ mod tests {
     #[test]
     fn round_of_any_size_ends_before_the_next_tick() {
         assert_eq!(slices(18_000, &[0]), (0..9).map(|slice| (5 * slice, 2_000)).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn round_that_outlasts_ticks_is_new_only_once() {
+        let ticking: BTreeSet<RaftGroupId> = (0..3_000).map(RaftGroupId).collect();
+        let mut round = TickRound::default();
+        let is_new = |tick: u64| {
+            round.request();
+            round.take_slice(Instant(tick * INTERVAL.0), &ticking, INTERVAL, SLICE_UNITS);
+            round.end_tick();
+            round.is_new()
+        };
+        assert_eq!((0..4).map(is_new).collect::<Vec<_>>(), [true, false, false, true]);
     }
 
     #[test]

@@ -28,6 +28,10 @@ impl WorkSet {
         self.0.pop_front()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = RaftGroupId> {
+        self.0.iter().copied()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -213,6 +213,9 @@ impl Replicas {
 
     /// Advances every lease and download by one tick.
     pub(crate) fn snapshot_tick(&mut self, cx: &mut Cx<'_>) {
+        if !self.tick_round.is_new() {
+            return;
+        }
         let busy = |replica: &&Replica| replica.transfer.has_leases() || replica.transfer.download.is_some();
         let ticking = self.ticking.iter().filter_map(|group| self.get(*group));
         let groups: Vec<RaftGroupId> = ticking.filter(busy).map(|replica| replica.raft.id()).collect();
