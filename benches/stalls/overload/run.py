@@ -151,8 +151,7 @@ class Run:
             "missing topics": await mix.missing_topics(),
         }
 
-    async def load_mix(self) -> None:
-        starts = await self.prepare_mix()
+    async def load_mix(self, starts: dict[str, Start]) -> None:
         tallies = {name: Tally() for name in starts}
         seconds = self.options.mix_seconds
         async with self.period(MIX):
@@ -170,6 +169,8 @@ class Run:
         await self.admin.grow(options.partitions)
         await self.admin.create([steady.TOPIC], steady.PARTITIONS, BROKERS)
         topics = [*tenants(self.admin.size), steady.TOPIC, *await self.admin.create_internal_topics()]
+        # The groups that the APIs leave behind may use up the memory for new topics.
+        starts = await self.prepare_mix() if "mix" in options.only else {}
         epochs = await self.admin.epochs(topics)
         self.summary["CPU of the idle brokers, cores"] = await costs.idle_rate(self.cluster, options.cpu_seconds / 2)
         producer = steady.SteadyProducer(self.bootstrap, options.rate, options.timeout)
@@ -189,7 +190,7 @@ class Run:
             self.summary["Elections during the APIs"] = await self.admin.epochs(topics) - epochs
         if "mix" in options.only:
             self.begin("all loads at once")
-            await self.load_mix()
+            await self.load_mix(starts)
         self.begin("counting the elections")
         self.summary["Elections"] = await self.admin.epochs(topics) - epochs
 
