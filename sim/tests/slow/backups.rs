@@ -61,6 +61,25 @@ fn faults_of_the_store_and_offline_partitions_cost_only_what_they_touch() {
     panic!("no run has reached {missing:?}");
 }
 
+#[cfg(feature = "mutants")]
+#[test]
+fn planted_bugs_of_backups_break_their_rules() {
+    for (name, rule) in [
+        ("backup-ignores-notes", "backup-unrestorable"),
+        ("backup-keeps-dead-bytes", "backup-keeps-erased"),
+        ("emptied-store-accepted", "backup-store-guessed"),
+        ("prune-skips-unreadable", "backup-incomplete"),
+        ("restore-hides-gap", "backup-loss-unnamed"),
+        ("restore-trusts-cache", "restore-not-durable"),
+    ] {
+        let mutants = tidelog_protocol::mutants::Mutants::named(name).expect("in the registry");
+        let mut outcomes =
+            (1..=40).map(|seed| outcome_with_store_faults(seed, Options { mutants, ..Options::default() }));
+        let caught = outcomes.find_map(|outcome| outcome.findings.into_iter().next());
+        assert_eq!(caught.as_ref().map(|finding| &*finding.property), Some(rule), "{name}: {caught:?}");
+    }
+}
+
 #[test]
 fn run_continues_on_the_restored_cluster_and_finds_reused_ids() {
     let run_with = |options: Options| {

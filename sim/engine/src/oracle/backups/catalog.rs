@@ -87,12 +87,12 @@ impl Catalog {
 
     /// Returns a backup if it is in `store`, which must have been learned.
     pub(super) fn listed(&self, store: &FaultyStore, id: BackupId) -> Option<&Stored> {
-        (store.size_of(&manifest(id)) > 0).then(|| &self.0[&id])
+        if store.size_of(&manifest(id)) > 0 { self.0.get(&id) } else { None }
     }
 
     /// Returns the backups in `store`, oldest first.
     pub(super) fn all_listed(&self, store: &FaultyStore) -> Vec<&Stored> {
-        let mut listed: Vec<&Stored> = store.runs(MANIFESTS).iter().map(|id| &self.0[id]).collect();
+        let mut listed: Vec<&Stored> = store.runs(MANIFESTS).iter().filter_map(|id| self.0.get(id)).collect();
         listed.sort_by_key(|stored| (stored.backup.summary.time_ms, stored.backup.id));
         listed
     }
