@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tidelog_broker::backup::{self, Backup, BackupId, Error, Host as _, Summary};
+use tidelog_broker::backup::{self, BackupId, Error, Host as _, Summary};
 use tidelog_client::{Operation, Outcome, PartitionOperation, call};
 use tidelog_protocol::time::{Duration, Timestamp};
 use tidelog_service::warn;
