@@ -139,7 +139,7 @@ def test_ids_and_epochs_of_clients_and_queries_are_not_reused(tmp_path: Path) ->
 
 def test_surviving_producer_cannot_commit_a_transaction_that_the_backup_has_only_in_part(tmp_path: Path) -> None:
     with Broker(settings=SETTINGS) as original:
-        original.create_topic("events")
+        Observer(original.address).create("events")
         producer = transact(Observer(original.address), [])
         producer.begin_transaction()
         producer.produce("events", "debit", partition=0)
