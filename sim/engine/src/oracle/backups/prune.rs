@@ -125,7 +125,7 @@ fn check_failed_runs(case: Case<'_>, pruned: &Pruned) -> Result<(), Violation> {
         }
         // The brokers of a restored cluster do not know whether a run of the original is alive.
         let original = case.earlier.iter().find(|it| it.restored_cluster.is_some());
-        let of_original = original.map(|first| first.before.runs(MARKERS)).unwrap_or_default();
+        let of_original = original.map(|first| first.store.runs(MARKERS)).unwrap_or_default();
         for run in command.before.runs(MARKERS).intersection(&store.runs(MARKERS)) {
             if *run < stored.backup.id && !of_original.contains(run) && !is_protected(pruned, *run) {
                 return garbage(format!(

@@ -98,14 +98,14 @@ impl Rehearsal<'_> {
             }
             Err(error) => return Err(blocked(&error)),
         };
-        self.check_transfer(&written)?;
+        self.check_transfer(&written, store)?;
         check_consent(&written.losses, &refusal)?;
         self.check_causes(&written.losses, store, excluded)?;
         let groups = restored::start(self.run, &written, &remote, backup.summary.time_ms)?;
         Ok(Outcome { losses: written.losses, groups })
     }
 
-    fn check_transfer(&mut self, written: &Written) -> Result<(), Violation> {
+    fn check_transfer(&mut self, written: &Written, store: &FaultyStore) -> Result<(), Violation> {
         if written.has_failed_sync {
             self.findings.situations.insert("restored_after_failed_sync");
         }
@@ -113,9 +113,14 @@ impl Rehearsal<'_> {
             let observed = format!("a restore succeeds although a power loss would change {name}");
             return Err(Violation::new("restore-not-durable", observed));
         }
-        let bytes: u64 = self.stored.extents.iter().map(|(.., range)| range.end - range.start).sum();
+        let mut bytes = 0;
+        for (group, _, range) in &self.stored.extents {
+            // To rebuild a lost index, a restore may need a segment twice.
+            let is_harmed = self.stored.harmed(store).any(|harmed| harmed.group == *group);
+            bytes += (range.end - range.start) * if is_harmed { 2 } else { 1 };
+        }
         if written.downloaded > bytes + bytes / 10 {
-            let observed = format!("a restore reads {} bytes of a backup that has {bytes}", written.downloaded);
+            let observed = format!("a restore reads {} bytes, and needs at most {bytes}", written.downloaded);
             return Err(Violation::new("restore-rereads", observed));
         }
         Ok(())
@@ -193,7 +198,8 @@ fn compare(group: RaftGroupId, whole: &Found, partial: &Outcome) -> Result<(), V
         losses.iter().any(|loss| match loss.kind {
             LossKind::Records(_) => loss.offsets.start < piece.offsets.end && piece.offsets.start < loss.offsets.end,
             LossKind::Excluded | LossKind::Omitted | LossKind::State(_) => true,
-            LossKind::Transaction => false,
+            // The order of the markers that a restore appends depends on which coordinators are lost.
+            LossKind::Transaction => piece.offsets.start >= loss.offsets.end,
         })
     };
     let describe =
