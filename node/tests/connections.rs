@@ -38,6 +38,7 @@ fn obliging(input: Input, out: &mut Effects) {
         | Input::Discovered { .. }
         | Input::Called { .. }
         | Input::OlderPeer { .. }
+        | Input::StoreProgress { .. }
         | Input::StoreDone { .. }
         | Input::Computed { .. } => {}
     }

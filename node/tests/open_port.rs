@@ -52,6 +52,7 @@ impl Machine for Reluctant {
             | Input::Discovered { .. }
             | Input::Called { .. }
             | Input::OlderPeer { .. }
+            | Input::StoreProgress { .. }
             | Input::StoreDone { .. }
             | Input::Computed { .. } => {}
         }

@@ -94,6 +94,7 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
         | Input::Identified { .. }
         | Input::Discovered { .. }
         | Input::Called { .. }
+        | Input::StoreProgress { .. }
         | Input::StoreDone { .. }
         | Input::Computed { .. } => {}
     };
