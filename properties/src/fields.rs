@@ -136,6 +136,7 @@ impl Fields {
     /// Records that a restore has replaced the cluster with this one.
     pub fn restored(&mut self, cluster: ClusterId) {
         self.cluster.id = Some(cluster.to_string());
+        self.cluster.is_restored = true;
     }
 
     /// Records that `node` started.

@@ -19,6 +19,7 @@ const NOT_REQUESTED: i32 = i32::MIN;
 #[derive(Debug, Default)]
 pub(super) struct ClusterInfo {
     pub(super) id: Option<String>,
+    pub(super) is_restored: bool,
     /// The listener of the response that is being checked.
     pub(super) listener: u8,
     /// The first reported address of each broker and listener. Addresses do not change during a run.
@@ -308,7 +309,9 @@ impl Fields {
         }
         let ports = |port: i16| i32::from(u16::from_be_bytes(port.to_be_bytes()));
         let listeners = response.nodes.iter().flat_map(|node| node.listeners.iter().map(|it| (node.node_id, it)));
-        let nodes: Vec<_> = listeners.map(|(node, it)| (node, it.host.as_str(), ports(it.port))).collect();
+        let mut nodes: Vec<_> = listeners.map(|(node, it)| (node, it.host.as_str(), ports(it.port))).collect();
+        // A restored node has no address until it registers.
+        nodes.retain(|(_, host, port)| !(self.cluster.is_restored && host.is_empty() && *port == 0));
         self.cluster.brokers(connection, &nodes)?;
         let wanted = request.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));
         let returned = response.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));

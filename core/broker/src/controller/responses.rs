@@ -257,8 +257,9 @@ fn listed_brokers<'a>(image: &'a Image, routes: &impl Routes) -> impl Iterator<I
 }
 
 fn controller_id(image: &Image, routes: &impl Routes, controller: Option<NodeId>) -> i32 {
-    let online = |node: &NodeId| image.is_broker(*node) && !routes.is_offline(*node);
     let listed = || listed_brokers(image, routes).map(|(node, _)| node);
+    // A restored broker can lead the controller before it has registered its address.
+    let online = |node: &NodeId| !routes.is_offline(*node) && listed().any(|other| other == *node);
     controller.filter(online).or_else(|| listed().find(online)).or_else(|| listed().next()).map_or(-1, wire)
 }
 

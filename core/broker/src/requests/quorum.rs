@@ -78,8 +78,8 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
         });
     let admission_requests = admission_requests.map(|(node, directory)| replica(node, directory, -1));
     let leader = cx.view.leader(RaftGroupId::CONTROLLER);
-    let reachable = image.brokers().iter().filter(|(_, info)| info.has_address());
-    let nodes = reachable.map(|(node, info)| describe_node(*node, &info.host, info.port));
+    // A restored node is listed before it has an address, so that `tidelog cluster status` shows it as missing.
+    let nodes = image.brokers().iter().map(|(node, info)| describe_node(*node, &info.host, info.port));
     let partition = DescribeQuorumPartitionState {
         leader_id: leader.map_or(-1, |leader| i32::try_from(leader.node.0).unwrap_or(-1)),
         leader_epoch: leader.map_or(-1, |leader| leader.epoch),
