@@ -77,10 +77,15 @@ fn incremental_backup_of_c1f113f_is_restored_completely() {
     verify_with_services(&directory, &mut state, &tiered_flags());
 }
 
+/// The cluster has another id than in that release, which skipped fewer ids. Their nodes must not form one cluster.
 #[test]
-fn token_of_c1f113f_restores_the_same_cluster() {
-    let (directory, stored) = unpack_backups("c1f113f");
-    run_backup(&directory, &format!("restore --token={} --node-id=1 --data-dir=data", stored.restored.token));
+fn token_of_c1f113f_restores_the_same_backup_as_another_cluster() {
+    let (directory, mut stored) = unpack_backups("c1f113f");
+    let command = format!("restore --token={} --node-id=1 --data-dir=data", stored.restored.token);
+    let restored = run_backup(&directory, &command).remove(0);
+    assert_eq!(restored["backup"], stored.backups[0].id);
+    assert_ne!(restored["cluster"], stored.restored.cluster);
+    stored.restored.cluster = restored["cluster"].as_str().expect("a string").to_owned();
     verify_first_restore(&directory, stored);
 }
 
