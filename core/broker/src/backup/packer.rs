@@ -91,7 +91,9 @@ async fn confirm_sources(io: &mut Io<'_>, sources: &mut Vec<Source>) -> Result<(
     let markers = catalog::markers(io).await?;
     let manifests = catalog::manifests(io).await?;
     let mut names: Vec<String> = manifests.keys().map(|id| id.manifest()).collect();
-    names.extend(markers.iter().filter(|it| !manifests.contains_key(&it.0)).map(|it| it.under(RUNS)));
+    // A run that a prune has deleted may still store markers, but never its first one again.
+    let is_unfinished = |run| !manifests.contains_key(&run) && markers.contains(&Numbered(run, 0));
+    names.extend(markers.iter().filter(|it| is_unfinished(it.0)).map(|it| it.under(RUNS)));
     sources.retain(|source| names.contains(&source.name));
     Ok(())
 }

@@ -33,8 +33,8 @@ use crate::replica::CheckpointBody;
 use crate::rng::mix;
 use crate::time::Timestamp;
 
-/// The applied index of a partition that the backup omits. Other partitions reject a coordinator's transactions unless
-/// its index has passed those of its earlier ones.
+/// How far the applied index of an omitted partition is beyond the controller's, which grows with each restore. Other
+/// partitions reject a coordinator's transactions unless its index has passed those of its earlier ones.
 const OMITTED_INDEX: Index = Index(1 << 40);
 
 /// The restore of one node.
@@ -219,7 +219,8 @@ impl<'a> Restore<'a> {
             return Ok(self.image.applied());
         }
         skip_epochs(&self.image, self.cluster, group, log.state())?;
-        Ok(self.backup.pins.get(&group).map_or(OMITTED_INDEX, |pin| Index(pin.index)))
+        let omitted = Index(OMITTED_INDEX.0 + self.image.applied().0);
+        Ok(self.backup.pins.get(&group).map_or(omitted, |pin| Index(pin.index)))
     }
 
     fn refusal(&self, partitions: &Partitions<'_>) -> Error {

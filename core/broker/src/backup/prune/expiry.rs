@@ -145,6 +145,12 @@ async fn has_missing_partition(
     };
     let damaged: BTreeSet<u64> =
         manifest.files.iter().filter(|file| faults.of(file).is_some()).map(|file| file.group).collect();
+    // A backup that has a missing partition only in part does not replace an older one with the other segments.
+    for part in manifest.lost.iter().filter_map(segment_of) {
+        if missing.contains(&(part.0, None)) {
+            missing.insert(part);
+        }
+    }
     let mut has_any = false;
     let partitions = manifest.pins.iter().map(|pin| (pin.group, None));
     for part in partitions.chain(manifest.files.iter().filter_map(segment_of)) {
