@@ -183,8 +183,9 @@ fn large_fetch_times_out_only_if_it_stalls() {
         world.run(produce("t", 0, &"x".repeat(800_000))).unwrap();
         world.cut = Box::new(|rest| rest.min(100_000));
         world.pause = pause;
-        world.run(assign(OffsetSpec::Earliest)).unwrap();
-        let outcome = world.run(Operation::Poll { max_records: 1, max_wait: Duration(timeout.0 * 20) });
+        let partition = Assignment { topic: "t".to_owned(), partition: 0, from: OffsetSpec::Earliest };
+        world.run(Operation::Assign { partitions: vec![partition] }).unwrap();
+        let outcome = world.run(Operation::Poll { max_records: 1, max_wait: Duration(timeout.0 * 6) });
         let Ok(Outcome::Polled { records, .. }) = outcome else { panic!("{outcome:?}") };
         assert_eq!(records.len(), expected);
     }
