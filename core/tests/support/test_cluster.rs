@@ -430,12 +430,6 @@ impl TestCluster {
         self.settle();
     }
 
-    /// Reports that the store's commands that are held make progress.
-    pub(crate) fn advance_store_commands(&mut self) {
-        self.inputs.extend(self.store.held.iter().map(|(node, op, _)| (*node, Input::StoreProgress { op: *op })));
-        self.settle();
-    }
-
     /// Advances time, and wakes each broker at the time that it requested.
     pub(crate) fn pass(&mut self, span: Duration) {
         let end = self.now.mono + span;

@@ -1,5 +1,6 @@
 //! The health of an object store is that of each kind of request, and decides which replica leads.
 
+use tidelog_broker::effect::Input;
 use tidelog_broker::object_store::{StoreCommand, StoreHealth};
 use tidelog_client::{Election, GroupOperation, Operation, ShareConfig, ShareConsumerOperation, call};
 use tidelog_protocol::id::NodeId;
@@ -84,7 +85,9 @@ fn slow_request_counts_as_hanging_only_once_its_progress_ends() {
     fixture.cluster.store.holds = |_, command| is_download(command);
     for _ in 0..5 {
         fixture.keep_reading(300);
-        fixture.cluster.advance_store_commands();
+        let cluster = &mut fixture.cluster;
+        cluster.inputs.extend(cluster.store.held.iter().map(|(node, op, _)| (*node, Input::StoreProgress { op: *op })));
+        cluster.settle();
         assert_eq!(fixture.store_status(1), (StoreHealth::Usable, String::new()));
     }
     fixture.keep_reading(700);
