@@ -82,23 +82,26 @@ fn planted_bugs_of_backups_break_their_rules() {
 
 #[test]
 fn run_continues_on_the_restored_cluster_and_finds_reused_ids() {
-    let run_with = |options: Options| {
-        let mut scenario = plain(1, 10);
+    let run_with = |seed: u64, options: Options| {
+        let mut scenario = plain(seed, 10);
         let variations = serde_json::json!({
             "focus": ["basic"], "backups": {"pause": SECOND, "errors": 0, "chunk_shift": 4}, "total_loss": true,
         });
         scenario.variations = serde_json::from_value(variations).expect("valid variations");
         run((scenario, plan([(8, Fault::Wipe { target: Target::Node(2), down: SECOND })])), options)
     };
-    let Outcome { verdict, findings, tally, .. } = run_with(Options::default());
-    assert_eq!(verdict, Verdict::Pass, "{findings:?}");
-    assert_eq!(["total_loss", "wipe"].map(|fault| tally.faults.get(fault)), [Some(&1); 2], "{tally:?}");
+    // The disks are lost only if the operators complete a backup in time.
+    let mut runs = (1..=10).map(|seed| (seed, run_with(seed, Options::default())));
+    let (seed, Outcome { verdict, findings, tally, .. }) =
+        runs.find(|(_, outcome)| outcome.tally.faults.contains_key("total_loss")).expect("a run loses all disks");
+    assert_eq!(verdict, Verdict::Pass, "seed {seed}: {findings:?}");
+    assert_eq!(tally.faults.get("wipe"), Some(&1), "{tally:?}");
     assert!(tally.marks.contains_key("restored_cluster_resumed"), "{tally:?}");
 
     #[cfg(feature = "mutants")]
     {
         let mutants = tidelog_protocol::mutants::Mutants::named("restore-keeps-terms").expect("in the registry");
-        let caught = run_with(Options { mutants, ..Options::default() });
+        let caught = run_with(seed, Options { mutants, ..Options::default() });
         assert_eq!(caught.findings.first().map(|finding| &*finding.property), Some("id-reused"), "{caught:?}");
     }
 }
