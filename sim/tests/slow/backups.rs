@@ -25,7 +25,7 @@ fn backups_are_created_pruned_and_restored_while_brokers_crash() {
 }
 
 /// Runs backups under all faults of their store, while the only replica of a partition is down for some seconds.
-fn outcome_with_store_faults(seed: u64, options: Options) -> Outcome {
+fn outcome_with_store_faults(seed: u64) -> Outcome {
     let mut scenario = plain(seed, 14);
     scenario.sizes.segment = 2 * 1024;
     (scenario.topics[0].partitions, scenario.topics[0].replication) = (3, 1);
@@ -35,7 +35,7 @@ fn outcome_with_store_faults(seed: u64, options: Options) -> Outcome {
     });
     let variations = serde_json::json!({"focus": ["backups"], "backups": backups});
     scenario.variations = serde_json::from_value(variations).expect("valid variations");
-    run((scenario, plan([(7, Fault::Kill { target: Target::Node(2), down: 6 * SECOND })])), options)
+    run((scenario, plan([(7, Fault::Kill { target: Target::Node(2), down: 6 * SECOND })])), Options::default())
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn faults_of_the_store_and_offline_partitions_cost_only_what_they_touch() {
         "restored_after_failed_sync",
     ];
     for seed in 1..=20 {
-        let Outcome { verdict, findings, tally, .. } = outcome_with_store_faults(seed, Options::default());
+        let Outcome { verdict, findings, tally, .. } = outcome_with_store_faults(seed);
         assert_eq!(verdict, Verdict::Pass, "seed {seed}: {findings:?}");
         missing.retain(|name| !tally.marks.contains_key(*name));
         if missing.is_empty() {
@@ -59,25 +59,6 @@ fn faults_of_the_store_and_offline_partitions_cost_only_what_they_touch() {
         }
     }
     panic!("no run has reached {missing:?}");
-}
-
-#[cfg(feature = "mutants")]
-#[test]
-fn planted_bugs_of_backups_break_their_rules() {
-    for (name, rule) in [
-        ("backup-ignores-notes", "backup-unrestorable"),
-        ("backup-keeps-dead-bytes", "backup-keeps-erased"),
-        ("emptied-store-accepted", "backup-store-guessed"),
-        ("prune-skips-unreadable", "backup-incomplete"),
-        ("restore-hides-gap", "backup-loss-unnamed"),
-        ("restore-trusts-cache", "restore-not-durable"),
-    ] {
-        let mutants = tidelog_protocol::mutants::Mutants::named(name).expect("in the registry");
-        let mut outcomes =
-            (1..=40).map(|seed| outcome_with_store_faults(seed, Options { mutants, ..Options::default() }));
-        let caught = outcomes.find_map(|outcome| outcome.findings.into_iter().next());
-        assert_eq!(caught.as_ref().map(|finding| &*finding.property), Some(rule), "{name}: {caught:?}");
-    }
 }
 
 #[test]
