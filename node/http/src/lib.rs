@@ -212,7 +212,7 @@ mod tests {
     }
 
     /// Downloads 100 bytes with a timeout of a second, from a server that sends `sent` of them 20 ms apart.
-    fn download_slowly(sent: usize) -> Result<usize, String> {
+    fn download_slowly(sent: usize) -> std::io::Result<usize> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let url = format!("http://{}/", listener.local_addr().expect("an address"));
         std::thread::spawn(move || -> std::io::Result<usize> {
@@ -227,20 +227,21 @@ mod tests {
         });
         let client = Client::new(Proxies::default(), &Tls::default(), Duration::from_secs(60), Duration::from_secs(1));
         let request = Request::get(url).body(&[][..]).expect("a request");
-        client.exchange(request, false, |mut response| Ok(response.body_mut().read_to_vec()?.len()))
+        let length = client.exchange(request, false, |mut response| Ok(response.body_mut().read_to_vec()?.len()));
+        length.map_err(std::io::Error::other)
     }
 
     #[test]
     fn slow_body_outlasts_the_timeout_and_reports_its_progress() {
         let (sender, notifications) = std::sync::mpsc::channel();
         let _watch = progress::Watch::start(Box::new(move || sender.send(()).expect("the test runs")));
-        assert_eq!(download_slowly(100), Ok(100));
+        assert_eq!(download_slowly(100).expect("the body arrives"), 100);
         assert!(notifications.try_recv().is_ok());
     }
 
     #[test]
     fn stalled_body_times_out() {
-        let why = download_slowly(3).expect_err("the body never ends");
+        let why = download_slowly(3).expect_err("the body never ends").to_string();
         assert!(why.ends_with("the server has stopped sending"), "{why}");
     }
 

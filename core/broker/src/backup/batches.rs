@@ -7,7 +7,7 @@ use std::ops::Range;
 use bytes::{Buf, BytesMut};
 
 use super::Error;
-use super::extents::{BadExtents, ExtentReader, NOT_COPIED};
+use super::extents::{BadExtents, ExtentReader, Lost, NOT_COPIED};
 use super::format::File;
 use super::host::Io;
 use crate::id::Offset;
@@ -89,7 +89,7 @@ impl Batches {
         while self.buffer.len() < len && self.barrier.is_none() && !self.reader.is_empty() {
             match self.reader.next(io, bad).await? {
                 Ok(bytes) => self.buffer.extend_from_slice(&bytes),
-                Err(problem) => self.barrier = Some(problem),
+                Err(Lost(problem)) => self.barrier = Some(problem),
             }
         }
         Ok(())

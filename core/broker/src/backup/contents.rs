@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Error;
 use super::catalog::{self, Catalog, Chunks};
-use super::extents::{BadExtents, ExtentReader, NOT_COPIED};
+use super::extents::{BadExtents, ExtentReader, Lost, NOT_COPIED};
 use super::format::{self, BackupId, File, FileKey, Kind, Summary};
 use super::host::{Host, Io, Progress};
 use super::loss::{Loss, LossKind};
@@ -132,7 +132,7 @@ impl Backup {
         let group = RaftGroupId::CONTROLLER;
         let mut bad = BadExtents::default();
         let mut reader = backup.reader(&bad, &[backup.state_file(group)?]);
-        backup.controller = backup.next_blob(io, &mut bad, &mut reader, group).await?.map_err(|problem| {
+        backup.controller = backup.next_blob(io, &mut bad, &mut reader, group).await?.map_err(|Lost(problem)| {
             Error::Damaged(format!(
                 "backup {id} cannot be used, because it lacks the cluster's metadata: {problem}. Each backup has its \
                  own copy of that, so choose another from `tidelog backup list`"
@@ -252,9 +252,9 @@ impl Backup {
         bad: &mut BadExtents,
         states: &mut ExtentReader,
         group: RaftGroupId,
-    ) -> Result<Result<PortableLog, String>, Error> {
+    ) -> Result<Result<PortableLog, Lost>, Error> {
         if self.omitted.contains_key(&group) {
-            return Ok(Err(NOT_COPIED.to_owned()));
+            return Ok(Err(Lost(NOT_COPIED.to_owned())));
         }
         let blob = match group {
             RaftGroupId::CONTROLLER => Ok(self.controller.clone()),
@@ -272,7 +272,7 @@ impl Backup {
         bad: &mut BadExtents,
         states: &mut ExtentReader,
         group: RaftGroupId,
-    ) -> Result<Result<Bytes, String>, Error> {
+    ) -> Result<Result<Bytes, Lost>, Error> {
         let file = self.state_file(group)?;
         // A blob that the first node of a restore has lost must stay lost, even if this node could correct it.
         let was_bad = bad.problem_in(file).is_some();
@@ -280,7 +280,7 @@ impl Backup {
         let Some(problem) = bad.problem_in(file) else { return Ok(Ok(blob)) };
         let corrected =
             if was_bad { None } else { self.log_manifest(group).and_then(|it| PortableLog::correct(&blob, &it)) };
-        let Some(corrected) = corrected else { return Ok(Err(problem.to_owned())) };
+        let Some(corrected) = corrected else { return Ok(Err(Lost(problem.to_owned()))) };
         bad.set_corrected(file);
         Ok(Ok(corrected))
     }

@@ -14,6 +14,10 @@ use crate::id::FileId;
 /// The problem of a file or a partition that a backup never had.
 pub(super) const NOT_COPIED: &str = "the backup was created without it";
 
+/// The reason why a part of a backup cannot be used.
+#[derive(Debug)]
+pub(super) struct Lost(pub(super) String);
+
 /// In this order, the extents of a lost chunk are adjacent, which keeps a token short.
 type Key = (Numbered, u32, u32);
 
@@ -150,9 +154,9 @@ impl ExtentReader {
     }
 
     /// Returns the next extent, or else its problem.
-    pub(super) async fn next(&mut self, io: &mut Io<'_>, bad: &mut BadExtents) -> Result<Result<Bytes, String>, Error> {
+    pub(super) async fn next(&mut self, io: &mut Io<'_>, bad: &mut BadExtents) -> Result<Result<Bytes, Lost>, Error> {
         let (bytes, problem) = self.read(io, bad).await?;
-        Ok(problem.map_or(Ok(bytes), Err))
+        Ok(problem.map(Lost).map_or(Ok(bytes), Err))
     }
 
     /// Returns what could be read of the next file. It is intact unless `bad` then has a problem in it.

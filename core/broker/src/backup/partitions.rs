@@ -8,7 +8,7 @@ use super::Error;
 use super::contents::{Backup, decode_machine, new_machine};
 use super::coordinators::{HighestOffsets, abort_orphans, is_lost};
 use super::download::{Writer, download};
-use super::extents::{BadExtents, ExtentReader};
+use super::extents::{BadExtents, ExtentReader, Lost};
 use super::format::{File, FileKey, Kind};
 use super::host::Io;
 use super::loss::{Loss, LossKind};
@@ -147,7 +147,7 @@ impl<'a> Partitions<'a> {
         self.losses.remove(&group);
         let mut log = match backup.next_log(io, &mut self.bad, states, group).await? {
             Ok(log) => log,
-            Err(problem) => {
+            Err(Lost(problem)) => {
                 let offsets = backup.offsets(group).unwrap_or_default();
                 self.lose(Loss::new(&backup.image, group, offsets, LossKind::State(problem)));
                 return Ok(self.empty_log(group));

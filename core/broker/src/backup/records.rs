@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range};
 use super::Error;
 use super::batches::{Batches, Found};
 use super::contents::{Backup, decode_machine, describe};
-use super::extents::BadExtents;
+use super::extents::{BadExtents, Lost};
 use super::format::{File, Kind};
 use super::host::{Host, Io};
 use super::loss::{Loss as PartitionLoss, LossKind};
@@ -61,17 +61,17 @@ impl Outcomes<'_> {
 
     /// Returns the committed records of a batch, or why they are unknown. `lost_summary` is the problem of the remote
     /// segment's summary, which has its aborted transactions.
-    fn records(&self, batch: &StoredView, lost_summary: Option<&str>) -> Result<Committed, String> {
+    fn records(&self, batch: &StoredView, lost_summary: Option<&str>) -> Result<Committed, Lost> {
         let compression = batch.header().compression;
         if !self.is_committed(batch) {
             return Ok(Committed { compression, records: Vec::new() });
         }
         if let Some(problem) = self.recovered.problem_of(batch) {
-            return Err(problem);
+            return Err(Lost(problem));
         }
         match lost_summary {
-            Some(problem) if batch.header().is_transactional() => Err(problem.to_owned()),
-            _ => Ok(Committed { compression, records: batch.records().map_err(|damage| damage.to_string())? }),
+            Some(problem) if batch.header().is_transactional() => Err(Lost(problem.to_owned())),
+            _ => Ok(Committed { compression, records: batch.records().map_err(|damage| Lost(damage.to_string()))? }),
         }
     }
 }
@@ -91,7 +91,7 @@ impl TopicReader {
         for group in groups {
             let mut log = match backup.next_log(io, bad, &mut states, group).await? {
                 Ok(log) => log,
-                Err(problem) => {
+                Err(Lost(problem)) => {
                     let kind = LossKind::State(problem);
                     reader.lost_coordinators.push(PartitionLoss::new(&backup.image, group, Range::default(), kind));
                     continue;
@@ -124,7 +124,7 @@ impl TopicReader {
         let mut states = backup.state_reader(bad, &[group]);
         let mut log = match backup.next_log(io, bad, &mut states, group).await? {
             Ok(log) => log,
-            Err(problem) => {
+            Err(Lost(problem)) => {
                 _ = emit(Err(Loss {
                     offsets: backup.offsets(group).unwrap_or_default(),
                     cause: Cause::Backup(problem),
@@ -155,7 +155,7 @@ impl TopicReader {
                         let offsets = batch.base_offset()..Offset(batch.last_offset().0 + 1);
                         (offsets, outcomes.records(&batch, lost_summary.as_deref()))
                     }
-                    Found::Gap(offsets, problem) => (offsets, Err(problem)),
+                    Found::Gap(offsets, problem) => (offsets, Err(Lost(problem))),
                 };
                 // Segments can overlap, and can begin below the log start offset.
                 let offsets = offsets.start.max(unread.start)..offsets.end.min(unread.end);
@@ -196,13 +196,13 @@ async fn read_summaries<'a>(
 }
 
 /// Emits the records that lie in `offsets`, or the loss of these.
-fn emit_within(emit: Emit<'_>, offsets: Range<Offset>, result: Result<Committed, String>) -> ControlFlow<()> {
+fn emit_within(emit: Emit<'_>, offsets: Range<Offset>, result: Result<Committed, Lost>) -> ControlFlow<()> {
     match result {
         Ok(mut committed) => {
             committed.records.retain(|record| offsets.contains(&record.offset));
             if committed.records.is_empty() { ControlFlow::Continue(()) } else { emit(Ok(committed)) }
         }
         Err(_) if offsets.is_empty() => ControlFlow::Continue(()),
-        Err(problem) => emit(Err(Loss { offsets, cause: Cause::Backup(problem) })),
+        Err(Lost(problem)) => emit(Err(Loss { offsets, cause: Cause::Backup(problem) })),
     }
 }
