@@ -80,6 +80,27 @@ fn flipped_bit_spares_the_other_frames_of_its_block_and_a_rewrite_fills_the_hole
 }
 
 #[test]
+fn relocated_entries_from_before_outlines_become_holes() {
+    let mut host = Host::with(Settings { file_bytes: FIRST, ..roomy() });
+    let old = vec![record(1, 1), record(2, 1), record(3, 2)];
+    append(&mut host, A, old.clone());
+    let (mut host, _) = host.restarted();
+    host.settle();
+    let (mut host, _) = restart(host);
+    host.journal.rewrite(A, old);
+    host.settle();
+    let block = host.last_block();
+    host.seal();
+    host.flip(block, 500);
+    for _ in 0..2 {
+        let recovered;
+        (host, recovered) = restart(host);
+        assert_eq!(recovered.suspended, BTreeSet::new());
+        assert_eq!(recovered.groups[&A].entries, [hole(1, 1), hole(2, 1), hole(3, 2)]);
+    }
+}
+
+#[test]
 fn missing_older_file_leaves_holes_until_it_is_put_back() {
     let (mut host, _) = start(MemoryDisk::default(), 1, 0);
     let all: Vec<Entry> = (1..=45).map(|index| record(index, 1 + index / 20)).collect();

@@ -10,5 +10,6 @@ pub(crate) mod draw;
 mod malformed_input;
 mod markers;
 mod reads_kafka_messages;
+mod restored_clusters;
 mod round_trips;
 mod wall_clock;

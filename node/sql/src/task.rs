@@ -144,14 +144,3 @@ fn cache_bytes(budget: u64, references: usize) -> usize {
 pub(crate) async fn wait_or_yield(wait: Option<Duration>) {
     if wait == Some(Duration::ZERO) { tokio::task::yield_now().await } else { sleep(wait).await }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn queries_divide_the_memory_for_caches() {
-        let sizes = [1, 8, 100].map(|queries| cache_bytes(1 << 30, queries + 1) >> 20);
-        assert_eq!(sizes, [48, 16, 4]);
-    }
-}

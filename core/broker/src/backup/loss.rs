@@ -19,7 +19,7 @@ pub struct Loss {
     pub partition: i32,
     /// The offsets. They are empty if the backup does not know them.
     pub offsets: Range<Offset>,
-    /// What is lost, and why.
+    /// The kind and the cause of the loss.
     pub kind: LossKind,
     topic_kind: TopicKind,
 }

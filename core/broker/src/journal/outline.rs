@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::Entry;
+use super::base::Run;
 use crate::id::Index;
 
 /// The first entry of each term, and every configuration change. The entries in between have the preceding term.
@@ -62,6 +63,11 @@ impl Outline {
         while self.0.get(1).is_some_and(|second| second.index <= covered.next()) {
             self.0.pop_front();
         }
+    }
+
+    /// Returns whether this outline of a frame has all entries of `run`.
+    pub(super) fn spans(&self, run: &Run) -> bool {
+        self.entry(run.first).is_some() && self.0.back().is_some_and(|last| run.last <= last.index)
     }
 
     /// Returns the entry at `index` if the outline has it whole, and otherwise a hole. Returns `None` for an entry that

@@ -32,7 +32,7 @@ pub(super) struct BackupPin {
     pub(super) snapshot: PinnedSnapshot,
 }
 
-/// What is left of a replica that was deleted while it was pinned. Only its retirement waits, so a crash
+/// The log of a replica that was deleted while it was pinned. Only its retirement waits, so a crash
 /// leaves orphans that the next start removes.
 #[derive(Debug)]
 pub(super) struct DeletedLog {

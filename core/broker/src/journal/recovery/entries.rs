@@ -15,7 +15,8 @@ use crate::journal::base::{Run, UsedFile};
 use crate::journal::classify::{FileEnd, Piece, classify};
 use crate::journal::deferred::{Chunk, Deferred, Runs, live_runs};
 use crate::journal::entries::detached;
-use crate::journal::frame::{Frame, Salt, Stamp};
+use crate::journal::frame::{Body, Frame, Salt, Stamp};
+use crate::journal::outline::Outline;
 use crate::journal::table::Table;
 use crate::journal::writer::{Bulk, rewritten_bytes};
 use crate::journal::{Damage, Entry};
@@ -35,7 +36,7 @@ struct ScannedFile {
 }
 
 /// The live entries that recovery has found so far.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LiveEntries {
     bytes_max: u64,
     /// By file sequence number.
@@ -45,6 +46,8 @@ pub(super) struct LiveEntries {
     salvaged: Runs,
     /// The group and first index of each run that was found, whether loaded or deferred.
     found: BTreeSet<(RaftGroupId, Index)>,
+    /// The outlines of the frames in corrupt blocks, by group and append number.
+    outlines: BTreeMap<(RaftGroupId, u64), Vec<Outline>>,
 }
 
 /// Records the locations of the large entries if `file` is a bulk file. Their data are slices of its `content`.
@@ -64,7 +67,7 @@ fn locate_large(group: RaftGroupId, entries: &[Entry], file: FileId, content: &B
 
 impl LiveEntries {
     pub(super) fn new(bytes_max: u64) -> Self {
-        Self { bytes_max, files: BTreeMap::new(), loaded: Runs::new(), salvaged: Runs::new(), found: BTreeSet::new() }
+        Self { bytes_max, ..Self::default() }
     }
 
     /// Finds the live entries in the contents of a file, and returns the damage in it.
@@ -90,7 +93,8 @@ impl LiveEntries {
                     follows_damage = true;
                     return damages.push(damage);
                 }
-                Piece::Outlined(_) | Piece::Lost(_) => return,
+                Piece::Outlined(frames) => return self.keep_outlines(frames),
+                Piece::Lost(_) => return,
             };
             let bytes_before = file.bytes;
             for frame in &frames {
@@ -131,6 +135,14 @@ impl LiveEntries {
         }
     }
 
+    fn keep_outlines(&mut self, frames: Vec<Frame>) {
+        for Frame { group, append, body, .. } in frames {
+            if let Body::Append { entries, .. } | Body::Rewrite(entries) = body {
+                self.outlines.entry((group, append)).or_default().push(Outline(entries.into()));
+            }
+        }
+    }
+
     /// Defers files until the loaded entries fit the limit.
     fn defer_largest_files(&mut self, table: &Table) {
         let mut loaded: Vec<(&u64, &mut ScannedFile)> = self.files.iter_mut().filter(|it| !it.1.is_deferred).collect();
@@ -157,7 +169,9 @@ impl LiveEntries {
         }
         let mut with_holes = BTreeSet::new();
         for (id, run) in missing {
-            let outline = &table.get(id).expect("the run belongs to a group").outline;
+            // The group's outline lacks the entries from below feature level 17. A frame that relocated them has one.
+            let of_frame = self.outlines.get(&(id, run.append)).into_iter().flatten().find(|it| it.spans(&run));
+            let outline = of_frame.unwrap_or(&table.get(id).expect("the run belongs to a group").outline);
             // Without its term, a replica cannot compare the entry with those of its peers.
             let is_unknown = outline.entry(run.first).is_none();
             let indexes = (run.first.0..=run.last.0).map(Index);

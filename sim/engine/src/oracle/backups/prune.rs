@@ -14,7 +14,7 @@ use crate::workload::backup_store::{Ended, Pruning, SILENCE};
 
 pub(super) fn check(case: Case<'_>, pruning: &Pruning, findings: &mut Findings) -> Result<(), Violation> {
     let ended = case.ended;
-    // What another command adds or deletes meanwhile cannot be told from the work of this one. `backup-incomplete`
+    // The oracle cannot distinguish the changes of this command from those of a concurrent one. `backup-incomplete`
     // covers such races.
     if case.run.disturbances.count(Rule::BackupGarbageKept, !ended.is_alone()) {
         return Ok(());
