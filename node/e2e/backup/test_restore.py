@@ -169,21 +169,28 @@ def test_transactions_of_a_lost_coordinator_are_aborted(store: Path) -> None:
 
 def test_excluded_topics_continue_after_the_offsets_of_their_groups(store: Path) -> None:
     with Broker(settings=SMALL) as original:
-        for topic in ("events", "logs", "traces"):
+        for topic in ("events", "logs", "spans", "traces"):
             original.create_topic(topic)
             original.produce(topic, [f"{topic}-record-{n}" for n in range(10)])
-        commit(Observer(original.address), "readers", "traces", 7)
-        create(store, original.address, "--exclude=traces")
-    assert backup("verify", store)[0]["excluded"] == ["traces"]
+        observer = Observer(original.address)
+        commit(observer, "readers", "traces", 7)
+        # The first offset of this group is still pending.
+        producer = transactional(observer, "copier")
+        producer.begin_transaction()
+        with contextlib.closing(observer.consumer(COMMITTED, "copiers")) as consumer:
+            group = consumer.consumer_group_metadata()
+            producer.send_offsets_to_transaction([TopicPartition("spans", 0, 5)], group, TIMEOUT)
+        create(store, original.address, "--exclude=spans", "--exclude=traces")
+    assert backup("verify", store)[0]["excluded"] == ["spans", "traces"]
     damage(store, b"logs-record-3")
 
     node = Broker(settings=SMALL)
     assert "offsets 0 to 9 of logs-0" in refusal("backup", "restore", "--store", store, *target(node))
     [restored] = backup("restore", store, *target(node), "--exclude=l.gs")
-    assert (restored["missing"], restored["excluded"]) == ([], ["logs", "traces"])
+    assert (restored["missing"], restored["excluded"]) == ([], ["logs", "spans", "traces"])
     with node:
         assert len(records(node, "events", 10)) == 10
-        for topic, offset in [("logs", 10), ("traces", 7)]:
+        for topic, offset in [("logs", 10), ("spans", 5), ("traces", 7)]:
             node.produce(topic, ["new"])
             assert [it.offset() for it in node.consume(topic, 1)] == [offset]
         node.assert_healthy()

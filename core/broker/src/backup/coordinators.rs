@@ -19,23 +19,17 @@ const START_MAX: i64 = 1 << 62;
 pub(super) struct HighestOffsets(BTreeMap<RaftGroupId, Offset>);
 
 impl HighestOffsets {
-    /// Adds the offsets of the groups that a partition coordinates.
+    /// Adds the offsets of the groups that a partition coordinates. A pending one may still take effect.
     pub(super) fn add(&mut self, backup: &Backup, machine: &Machine) {
         let Some(groups) = machine.groups() else { return };
-        for name in groups.names() {
-            for (topic_name, index, entry) in groups.offsets(name) {
-                let Some(topic) = backup.image.topic_named(topic_name) else { continue };
-                let Some(partition) = topic.partitions.get(index as usize) else { continue };
-                if !backup.omitted.contains_key(&partition.group) {
-                    continue;
-                }
-                for entry in groups.pending(name, topic_name, index).chain([entry]) {
-                    let committed = &entry.offset;
-                    if [topic.id, TopicId::ZERO].contains(&committed.topic) && committed.offset <= START_MAX {
-                        let highest = self.0.entry(partition.group).or_default();
-                        *highest = Offset(committed.offset).max(*highest);
-                    }
-                }
+        for ((topic_name, index), entry) in groups.all_offsets() {
+            let Some(topic) = backup.image.topic_named(topic_name) else { continue };
+            let Some(partition) = topic.partitions.get(*index as usize) else { continue };
+            let committed = &entry.offset;
+            let is_valid = [topic.id, TopicId::ZERO].contains(&committed.topic) && committed.offset <= START_MAX;
+            if is_valid && backup.omitted.contains_key(&partition.group) {
+                let highest = self.0.entry(partition.group).or_default();
+                *highest = Offset(committed.offset).max(*highest);
             }
         }
     }
