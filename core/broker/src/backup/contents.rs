@@ -38,7 +38,7 @@ pub struct Backup {
     pub(super) omitted: BTreeMap<RaftGroupId, bool>,
     pub(super) chunks: Chunks,
     /// The controller's state blob, and the damage that was corrected in it.
-    controller: Bytes,
+    pub(super) controller: Bytes,
     pub(super) corrected: BadExtents,
 }
 

@@ -264,3 +264,38 @@ fn list(text: &mut String, losses: &[Loss]) {
         _ = writeln!(text, "  {loss}");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::backup::catalog::Chunks;
+    use crate::backup::{BackupId, Summary};
+    use crate::id::{ClusterId, Offset};
+
+    #[test]
+    fn omitted_partition_starts_far_beyond_its_index_in_the_previous_restore() {
+        let group = RaftGroupId(7);
+        let mut backup = Backup {
+            id: BackupId(1),
+            summary: Summary::default(),
+            image: Box::new(Image::new(ClusterId::ZERO)),
+            pins: BTreeMap::new(),
+            files: BTreeMap::new(),
+            omitted: [(group, false)].into(),
+            chunks: Chunks(BTreeMap::new()),
+            controller: Bytes::new(),
+            corrected: BadExtents::default(),
+        };
+        let token = Token::new(backup.id, 1, [NodeId(1)].into()).unwrap();
+        let mut previous = Index(0);
+        for _ in 0..3 {
+            let restore = Restore::new(&backup, &token, NodeId(1)).unwrap();
+            let applied = restore.rewrite_state(group, &mut PortableLog::empty(Offset(0), Bytes::new())).unwrap();
+            assert!(applied.0 > previous.0 + (1 << 32), "{applied:?} follows {previous:?}");
+            previous = applied;
+            backup.image = restore.image;
+        }
+    }
+}

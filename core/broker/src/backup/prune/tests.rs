@@ -6,8 +6,9 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::*;
-use crate::backup::format::{Extent, File, Manifest, Numbered, Omitted, Summary};
+use crate::backup::format::{Extent, File, Kind, Manifest, Numbered, Omitted, Summary};
 use crate::backup::host::{Done, Next, Op, Output, Progress};
+use crate::backup::packer::Packer;
 use crate::backup_protocol::Pin;
 use crate::object_store::StoreCommand;
 use crate::time::{Instant, Now};
@@ -42,6 +43,13 @@ impl Host for Store {
     }
 
     fn report(&mut self, _: Progress<'_>) {}
+}
+
+fn finish<T>(command: impl Future<Output = Result<T, Error>>) -> T {
+    match std::pin::pin!(command).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result.unwrap(),
+        Poll::Pending => panic!("the store responds at once"),
+    }
 }
 
 /// Returns the id of the run that began on this day.
@@ -106,12 +114,7 @@ impl Store {
 
     /// Keeps the backups from day 90 on.
     fn prune(&mut self, named: &[i64]) -> Pruned {
-        let named = runs(named);
-        let command = prune(self, Some(Duration::from_millis(10 * DAY_MS as u64)), &named);
-        match std::pin::pin!(command).poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(pruned) => pruned.unwrap(),
-            Poll::Pending => panic!("the store responds at once"),
-        }
+        finish(prune(self, Some(Duration::from_millis(10 * DAY_MS as u64)), &runs(named)))
     }
 
     fn days_with_chunks(&self) -> Vec<i64> {
@@ -193,6 +196,38 @@ fn last_backup_with_a_missing_partition_stays_unless_its_topic_is_excluded() {
             store.write(day, run(day).manifest(), &summary(day), &list);
         }
         assert_eq!(store.prune(&[]).deleted, runs(deleted));
+    }
+}
+
+#[test]
+fn last_backup_of_a_lost_segment_stays_while_its_partition_is_offline() {
+    let segment = File { group: 1, kind: Kind::Segment.into(), ..File::default() };
+    let mut store = Store::default();
+    for day in [1, 2] {
+        let mut list = using(&[day]);
+        list.files[0].kind = segment.kind;
+        store.write(day, run(day).manifest(), &summary(day), &list);
+    }
+    store.write(3, run(3).manifest(), &summary(3), &Manifest { lost: vec![segment], ..using(&[3]) });
+    for day in [98, 99] {
+        let list = Manifest { omitted: vec![Omitted { group: 1, is_excluded: false }], ..Manifest::default() };
+        store.write(day, run(day).manifest(), &summary(day), &list);
+    }
+    assert_eq!(store.prune(&[]).deleted, runs(&[1]));
+}
+
+#[test]
+fn new_run_inherits_nothing_from_a_deleted_run_that_still_stores_markers() {
+    for (named, inherited) in [(&[][..], 1), (&[99], 0)] {
+        let mut store = Store::default();
+        store.write(99, marker(99), &summary(99), &using(&[]));
+        store.prune(named);
+        let list = using(&[99]);
+        store.write(99, Numbered(run(99), 1).under(RUNS), &summary(99), &list);
+
+        let mut packer = Packer::new(run(TODAY), summary(TODAY).cluster(), 1_024, Instant::default());
+        finish(packer.open(&mut Io::new(&mut store), false, None));
+        assert_eq!(packer.reusable.candidates(&list.files[0]).count(), inherited);
     }
 }
 
