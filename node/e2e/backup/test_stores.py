@@ -2,9 +2,11 @@
 
 import json
 import shutil
+import struct
 from pathlib import Path
 from typing import Any
 
+from crc32c import crc32c
 from harness import TIDELOG, Broker, Program, http_request, wait_until
 
 from .test_backup import backup, create, fill, records, refusal, restore, target
@@ -17,6 +19,32 @@ def metric(node: Broker, name: str) -> int | None:
 
 def slow_create(store: Path, node: Broker) -> Program:
     return Program(TIDELOG, "backup", "create", "--store", store, "-b", node.address, "--full", "--rate=100000")
+
+
+def set_time(manifest: Path, time_ms: int) -> None:
+    """Appends another time to the summary. Of a repeated protobuf field, the last counts."""
+    old = manifest.read_bytes()
+    version, length = struct.unpack_from(">II", old, 8)
+    varint = bytes((time_ms >> shift & 0x7F) | 0x80 for shift in range(0, 42, 7)) + bytes([time_ms >> 42])
+    summary = old[20:20 + length] + b"\x10" + varint
+    head = old[:12] + struct.pack(">II", len(summary), crc32c(summary, version)) + summary
+    manifest.write_bytes(head.ljust(128, b"\0") + old[128:])
+
+
+def test_backup_from_the_future_looks_overdue_and_gives_way_to_the_next(tmp_path: Path) -> None:
+    store = tmp_path / "store"
+    day = 24 * 60 * 60
+    with Broker() as original:
+        wrong = create(store, original.address)
+        set_time(store / "backups/manifests" / wrong["backup"], wrong["timestamp"] + 365 * day * 1000)
+        assert backup("list", store)[0]["age_seconds"] > 364 * day
+        second, third = (create(store, original.address)["backup"] for _ in range(2))
+    with restore(store, Broker(), wrong["backup"]) as node:
+        assert (metric(node, "tidelog_backup_age_seconds") or 0) > 364 * day
+
+    assert [it["backup"] for it in backup("list", store)] == [wrong["backup"], second, third]
+    assert backup("verify", store)[0]["backup"] == backup("restore", store, *target(Broker()))[0]["backup"] == third
+    assert set(backup("prune", store, "--keep=0s")[0]["deleted"]) == {wrong["backup"], second}
 
 
 def test_store_of_another_cluster_needs_consent_and_then_a_choice(tmp_path: Path) -> None:

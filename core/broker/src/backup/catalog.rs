@@ -47,7 +47,7 @@ impl Catalog {
                 Err(failure) => return Err(failure.into()),
             }
         }
-        catalog.backups.sort_by_key(|(id, summary)| (summary.time_ms, *id));
+        catalog.backups.sort_by_key(|(id, summary)| (summary.order(), summary.time_ms, *id));
         Ok(catalog)
     }
 

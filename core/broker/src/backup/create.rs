@@ -229,6 +229,7 @@ impl Run<'_> {
         }
         summary.missing_partitions = incomplete.len() as u64;
         summary.time_ms = cut.time.0;
+        summary.follow(admission.last_order);
         summary.level = cut.image.level().0;
         summary.partitions = (cut.image.partitions() - omitted.len()) as u64;
         summary.bytes = files.iter().map(File::len).sum();

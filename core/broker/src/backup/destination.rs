@@ -37,6 +37,8 @@ pub struct Destination {
 pub(super) struct Admission {
     /// The cluster that was checked.
     pub(super) cluster: ClusterId,
+    /// The [`Summary::order`] of the store's latest backup.
+    pub(super) last_order: i64,
     destination: Destination,
     /// Whether the cluster had recorded the location when the store was checked.
     is_remembered: bool,
@@ -55,6 +57,7 @@ pub(super) async fn admit(io: &mut Io<'_>, attempt: &Attempt, destination: &Dest
     let catalog = Catalog::read(io).await?;
     let admission = Admission {
         cluster: ClusterId(described.cluster[..].try_into().unwrap_or_default()),
+        last_order: catalog.backups.last().map_or(i64::MIN, |(_, summary)| summary.order()),
         is_remembered: described.stores.contains(&destination.location),
         destination,
         marked: catalog.markers.iter().map(|marker| marker.0).collect(),

@@ -42,6 +42,8 @@ const VERSION_WITH_OMISSIONS: u32 = 2;
 pub(super) const HEAD_BYTES: usize = 128;
 /// The stores read no larger objects.
 const OBJECT_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// If the clocks of two commands differ by more, one of them is wrong.
+pub(super) const CLOCK_SKEW_MAX_MS: i64 = 60_000;
 
 /// Identifies a run of `backup create`, and the backup that it completes: its start in seconds, and a random number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -125,9 +127,23 @@ pub struct Summary {
     /// The runs of this cluster up to this id had ended when the backup was completed.
     #[prost(uint64, tag = "10")]
     pub(super) ended_run: u64,
+    /// Takes the place of `time_ms` in the order of backups, if an earlier backup has a later date.
+    #[prost(int64, optional, tag = "11")]
+    pub(super) ordered_at_ms: Option<i64>,
 }
 
 impl Summary {
+    /// Returns the key by which the backups in a store are ordered.
+    pub(super) fn order(&self) -> i64 {
+        self.ordered_at_ms.unwrap_or(self.time_ms)
+    }
+
+    /// Orders this backup after one with the key `previous`, even if the clock of either was wrong.
+    pub(super) fn follow(&mut self, previous: i64) {
+        let is_reversed = previous.saturating_sub(self.time_ms) > CLOCK_SKEW_MAX_MS;
+        self.ordered_at_ms = is_reversed.then_some(previous.saturating_add(1));
+    }
+
     /// Returns the id of the cluster.
     pub fn cluster(&self) -> ClusterId {
         ClusterId(self.cluster[..].try_into().unwrap_or_default())

@@ -118,7 +118,7 @@ fn describe(id: BackupId, summary: &Summary, now: Timestamp) -> Value {
         "cluster": summary.cluster().to_string(),
         "time": time_text(summary.time_ms),
         "timestamp": summary.time_ms,
-        "age_seconds": now.0.saturating_sub(summary.time_ms) / 1_000,
+        "age_seconds": now.0.abs_diff(summary.time_ms) / 1_000,
         "topics": summary.topics,
         "partitions": summary.partitions,
         "missing_partitions": summary.missing_partitions,

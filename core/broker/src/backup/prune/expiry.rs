@@ -19,7 +19,7 @@ use crate::time::Timestamp;
 struct History {
     /// The newest comes first.
     backups: Vec<BackupId>,
-    /// How many of them are not older than the cutoff.
+    /// How many of them there are down to the earliest that is not older than the cutoff.
     recent: usize,
 }
 
@@ -33,11 +33,19 @@ pub(super) async fn expired_backups(
 ) -> Result<Vec<BackupId>, Error> {
     let mut clusters: BTreeMap<ClusterId, History> = BTreeMap::new();
     let mut last_start = None;
+    let now = io.host.now().wall;
+    let mut next_ms = i64::MAX;
     // A named backup is deleted anyway, so it must not count as the latest.
     for (id, summary) in catalog.backups.iter().rev().filter(|(id, _)| !named.contains(id)) {
         let history = clusters.entry(summary.cluster()).or_default();
         history.backups.push(*id);
-        history.recent += usize::from(summary.time_ms >= cutoff.0);
+        // A date in the future is wrong, but the backup is at least as old as the next one.
+        let time_ms = if summary.time_ms > now.0 { summary.time_ms.min(next_ms) } else { summary.time_ms };
+        next_ms = time_ms;
+        // The later backups are then recent too, even if their clock was behind.
+        if time_ms >= cutoff.0 {
+            history.recent = history.backups.len();
+        }
         last_start = last_start.max(Some(id.started()));
     }
     let mut expired = Vec::new();

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::backup::Error;
 use crate::backup::catalog::{self, Catalog};
-use crate::backup::format::{BackupId, Numbered, RUNS, Summary};
+use crate::backup::format::{BackupId, CLOCK_SKEW_MAX_MS, Numbered, RUNS, Summary};
 use crate::backup::host::Io;
 use crate::time::Timestamp;
 
@@ -25,11 +25,15 @@ pub(super) async fn ended(
         runs.entry(marker.0).or_default().insert(*marker);
     }
     let now = io.host.now().wall;
+    let is_in_future = |run: BackupId| run.started().0.saturating_sub(now.0) > CLOCK_SKEW_MAX_MS;
     let mut ended = BTreeSet::new();
     for (run, markers) in runs {
         let last = last_summary(io, &markers).await?;
         let is_same_cluster = |summary: &Summary| last.as_ref().is_none_or(|last| last.cluster == summary.cluster);
-        let was_found_ended = catalog.backups.iter().any(|(_, it)| run.0 <= it.ended_run && is_same_cluster(it));
+        // The id of a run whose clock was ahead also exceeds those of the runs that began after it.
+        let covers_run = |ended: BackupId| run <= ended && is_in_future(run) == is_in_future(ended);
+        let was_found_ended =
+            catalog.backups.iter().any(|(_, it)| covers_run(BackupId(it.ended_run)) && is_same_cluster(it));
         let last_seen = run.started().max(Timestamp(last.map_or(0, |last| last.time_ms)));
         // Until the cutoff, the next run can still continue its work.
         if was_found_ended || (is_silent(run.started(), last_seen, now) && Some(last_seen) < cutoff) {

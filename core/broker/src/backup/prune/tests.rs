@@ -103,11 +103,15 @@ impl Store {
         self.execute(put).unwrap();
     }
 
-    /// Returns a store with a backup of each day, which uses only its own chunk.
+    /// Returns a store with a backup of each day, in this order, which uses only its own chunk.
     fn with_backups(days: &[i64]) -> Self {
         let mut store = Self::default();
+        let mut previous = i64::MIN;
         for &day in days {
-            store.write(day, run(day).manifest(), &summary(day), &using(&[day]));
+            let mut summary = summary(day);
+            summary.follow(previous);
+            previous = summary.order();
+            store.write(day, run(day).manifest(), &summary, &using(&[day]));
         }
         store
     }
@@ -245,4 +249,28 @@ fn run_has_failed_once_a_backup_of_its_cluster_found_it_ended_or_after_long_sile
     let pruned = store.prune(&[]);
     assert_eq!((pruned.failed, pruned.unfinished), (runs(&[1, 96]), runs(&[2, 95, 97])));
     assert_eq!(store.days_with_chunks(), [2, 95, 97, 99]);
+}
+
+#[test]
+fn backup_from_the_future_expires_with_the_next_one() {
+    let mut store = Store::with_backups(&[1, 500, 50, 400, 98, 99]);
+    assert_eq!(store.prune(&[]).deleted, runs(&[1, 50, 500]));
+    assert_eq!(finish(crate::backup::list(&mut store)).latest(), Ok(run(99)));
+}
+
+#[test]
+fn backup_whose_clock_was_behind_neither_expires_early_nor_displaces_another() {
+    let mut store = Store::with_backups(&[1, 95, 2, 96, 3]);
+    assert_eq!(store.prune(&[]).deleted, runs(&[1]));
+    assert_eq!(finish(crate::backup::list(&mut store)).latest(), Ok(run(3)));
+}
+
+#[test]
+fn failed_run_from_the_future_ends_no_run_of_the_present() {
+    let mut store = Store::default();
+    store.write(400, marker(400), &summary(400), &using(&[]));
+    store.write(401, run(401).manifest(), &Summary { ended_run: run(400).0, ..summary(401) }, &using(&[401]));
+    store.write(99, marker(99), &summary(99), &using(&[]));
+    let pruned = store.prune(&[]);
+    assert_eq!((pruned.failed, pruned.unfinished), (runs(&[400]), runs(&[99])));
 }

@@ -219,8 +219,8 @@ impl Broker {
         if let Some(image) = self.replicas.image() {
             metrics.brokers = image.broker_count() as u64;
             metrics.fenced_brokers = image.brokers().keys().filter(|node| image.is_fenced(**node)).count() as u64;
-            let age =
-                |cut: Timestamp| Duration::from_millis(self.stamp().0.saturating_sub(cut.0).max(0).cast_unsigned());
+            // A date in the future is wrong, and must not silence the alert until then.
+            let age = |cut: Timestamp| Duration::from_millis(self.stamp().0.abs_diff(cut.0));
             metrics.backup_age = image.backups.last_complete.map(age);
             metrics.is_paused = restore::is_paused(image);
         }
