@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import shutil
 from pathlib import Path
 from typing import Any
@@ -232,3 +233,19 @@ def test_repeated_restore_writes_new_files_without_downloading_them_again(store:
     with restore(store, node):
         assert not old.samefile(segment)
         assert records(node, "events", 1000) == expected
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="the refusal applies only to root")
+def test_root_restores_to_the_directory_of_another_user_only_if_it_grants_a_group(store: Path) -> None:
+    with Broker() as original:
+        create(store, original.address)
+    node = Broker()
+    data = node.directory / "data"
+    data.mkdir(mode=0o700)
+    os.chown(data, 4321, 4321)
+    assert "sudo -u '#4321'" in refusal("backup", "restore", "--store", store, *target(node))
+    assert not list(data.iterdir())
+
+    data.chmod(0o2770)
+    restore(store, node)
+    assert {(it.stat().st_gid, it.stat().st_mode & 0o060) for it in data.iterdir()} == {(4321, 0o060)}

@@ -1,7 +1,8 @@
 //! `tidelog backup restore`.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
@@ -22,6 +23,8 @@ use crate::error::CommandError;
 
 /// Follows the marker of a restore that has met damage. Another restore may replace it, and use its files.
 const DAMAGED: &str = "damaged\n";
+/// The mode bits with which a folder grants its group all files in it.
+const GROUP_GRANT: u32 = 0o2070;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -71,6 +74,24 @@ fn directory_error(error: StartError) -> CommandError {
         error => error.to_string(),
     }
     .into()
+}
+
+/// Refuses to write root's private files to the folder of another user, who probably runs the node.
+///
+/// Changing their owner instead is unsafe, because that user can replace any entry of the folder with a link.
+fn require_owner(folder: &Path) -> Result<(), CommandError> {
+    let Ok(metadata) = folder.metadata() else { return Ok(()) };
+    let owner = metadata.uid();
+    let is_private = metadata.is_dir() && metadata.mode() & GROUP_GRANT != GROUP_GRANT;
+    if is_private && owner != 0 && rustix::process::geteuid().is_root() {
+        let folder = folder.display();
+        return Err(format!(
+            "{folder} belongs to user {owner}, who could not read the files that root restores: run this command with \
+             `sudo -u '#{owner}'`, or run `chown root {folder}` if the node runs as root"
+        )
+        .into());
+    }
+    Ok(())
 }
 
 /// The text of the file `restored-from`.
@@ -149,6 +170,7 @@ fn choose_token(args: &RestoreArgs, backup: &Backup, continued: Option<Token>) -
 }
 
 pub(super) fn run(args: &RestoreArgs) -> Result<(), CommandError> {
+    require_owner(&args.data_dir)?;
     let host = &mut CommandHost::new(Stores::open(&args.store.store, false)?);
     let earlier = RestoringDir::interrupted(&args.data_dir).map_err(directory_error)?;
     let continued = earlier.as_deref().map_or(Ok(None), |text| continued(args, text))?;
@@ -174,6 +196,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CommandError> {
             .to_owned()
             .into());
     }
+    remote.as_deref().map_or(Ok(()), require_owner)?;
     args.remote_store.iter().try_for_each(|path| host.stores.set_remote(path, remote.is_some()))?;
     let directory = RestoringDir::begin(&args.data_dir, earlier.as_deref()).map_err(directory_error)?;
     directory.mark(&marker(&token, args.node_id)).map_err(directory_error)?;
