@@ -222,10 +222,10 @@ fn last_backup_of_a_lost_segment_stays_while_its_partition_is_offline() {
 
 #[test]
 fn new_run_inherits_nothing_from_a_deleted_run_that_still_stores_markers() {
-    for (named, inherited) in [(&[][..], 1), (&[99], 0)] {
+    for (named, inherited) in [(None::<i64>, 1), (Some(99), 0)] {
         let mut store = Store::default();
         store.write(99, marker(99), &summary(99), &using(&[]));
-        store.prune(named);
+        store.prune(named.as_slice());
         let list = using(&[99]);
         store.write(99, Numbered(run(99), 1).under(RUNS), &summary(99), &list);
 
