@@ -62,6 +62,34 @@ fn faults_of_the_store_and_offline_partitions_cost_only_what_they_touch() {
 }
 
 #[test]
+fn segment_that_retention_deletes_leaves_a_shared_chunk() {
+    let run_with = |options: Options| {
+        let mut scenario = plain(1, 10);
+        scenario.sizes.segment = 2 * 1024;
+        scenario.topics[0].kept_bytes = 6 * 1024;
+        let variations = serde_json::json!({
+            "focus": ["backups"], "backups": {"pause": SECOND, "errors": 0, "chunk_shift": 7},
+        });
+        scenario.variations = serde_json::from_value(variations).expect("valid variations");
+        let faults = [(3, 1), (5, 2)].map(|(at, node)| (at, Fault::Power { target: Target::Node(node), down: SECOND }));
+        run((scenario, plan(faults)), options)
+    };
+    let Outcome { verdict, findings, .. } = run_with(Options::default());
+    assert_eq!(verdict, Verdict::Pass, "{findings:?}");
+
+    #[cfg(feature = "mutants")]
+    {
+        let mutants = tidelog_protocol::mutants::Mutants::named("backup-keeps-dead-bytes").expect("in the registry");
+        let caught = run_with(Options { mutants, ..Options::default() });
+        assert_eq!(
+            caught.findings.first().map(|finding| &*finding.property),
+            Some("backup-keeps-erased"),
+            "{caught:?}"
+        );
+    }
+}
+
+#[test]
 fn run_continues_on_the_restored_cluster_and_finds_reused_ids() {
     let run_with = |seed: u64, options: Options| {
         let mut scenario = plain(seed, 10);

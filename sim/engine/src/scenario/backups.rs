@@ -1,6 +1,7 @@
 //! The backup workload: two operators create, verify and prune backups in one store.
 
 use serde::{Deserialize, Serialize};
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
@@ -10,6 +11,9 @@ use crate::random::streams;
 
 /// The share of long runs that have backups.
 const BACKUPS_PER_MILLE: u64 = 150;
+/// From this [`BackupSpec::chunk_shift`] on, a backup puts several segments of this size into one chunk.
+const SHARING_SHIFT: u8 = 5;
+const SHARING_SEGMENT_BYTES: u64 = 2 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,10 +47,28 @@ impl Scenario {
                 errors: [0, 2, 10][rng.below(3) as usize],
                 chunk_shift: rng.between(1, 8) as u8,
                 harms: [0, 200, 500][rng.below(3) as usize],
-                unmounts: [0, 200][rng.below(2) as usize],
+                unmounts: [0, 200, 400][rng.below(3) as usize],
                 retention: if rng.per_mille(250) { rng.between(SECOND / 2, 5 * SECOND) as u32 } else { 0 },
                 bandwidth: if rng.per_mille(300) { rng.between(50_000, 1_000_000) as u32 } else { 0 },
             });
+            erase_shared_segments(self, &mut rng);
+        }
+    }
+}
+
+/// Lets retention delete a segment between two backups, while another one in its chunk stays.
+fn erase_shared_segments(scenario: &mut Scenario, rng: &mut Rng) {
+    let shares_chunks = scenario.variations.backups.is_some_and(|spec| spec.chunk_shift >= SHARING_SHIFT);
+    // A long run would have thousands of such segments.
+    if !shares_chunks || !scenario.is_focused() || !scenario.starts_with(FeatureLevel::RETENTION) {
+        return;
+    }
+    scenario.sizes.segment = scenario.sizes.segment.min(SHARING_SEGMENT_BYTES);
+    // A partition keeps the records of a few seconds, which are larger in a run with bulk files.
+    let unit = if scenario.variations.bulk_files.is_some() { 4 * 1024 } else { 1024 };
+    for topic in &mut scenario.topics {
+        if topic.deletions == 0 && topic.kept_bytes == 0 {
+            topic.kept_bytes = rng.between(4, 8) * unit;
         }
     }
 }

@@ -76,7 +76,7 @@ impl Chooser {
     /// Harms an object, or puts a hold on it. Returns whether there was one.
     fn harm(&mut self, cx: &mut WorkloadContext<'_>) -> bool {
         let store = &mut cx.shared.backups.store;
-        let prefix = [CHUNKS, CHUNKS, CHUNKS, CHUNKS, MANIFESTS, MARKERS][self.rng.below(6) as usize];
+        let prefix = [CHUNKS, CHUNKS, CHUNKS, CHUNKS, MANIFESTS, MANIFESTS, MARKERS][self.rng.below(7) as usize];
         let names: Vec<&String> = store.names(prefix).filter(|name| !store.harms.contains_key(*name)).collect();
         let Some(name) = self.rng.pick(&names).map(|name| name.to_string()) else { return false };
         let effect = if self.rng.per_mille(150) {
