@@ -69,6 +69,27 @@ impl Port {
 }
 
 #[test]
+fn port_with_its_own_thread_responds_while_its_service_is_busy_and_closes_with_it() {
+    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let address = socket.local_addr().unwrap();
+    let handler: Handler = Box::new(|request| Box::pin(respond(request)));
+    let handshaker = HttpHandshaker::new(None);
+    let server = HttpServer { handshaker, connections_max: 2, is_probe: None, handler, log_failure: |_, _| {} };
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let mut idle = connect(address).unwrap();
+    runtime.block_on(async {
+        tokio::select! {
+            biased;
+            result = server.serve_on_own_thread(socket, "test", false) => panic!("{result:?}"),
+            // Like a long step, this blocks the service's only thread.
+            response = async { exchange(address, ECHO) } => assert!(response.unwrap().ends_with("wave")),
+        }
+    });
+    assert_eq!(idle.read(&mut [0]).unwrap(), 0);
+}
+
+#[test]
 fn clients_that_stop_sending_or_reading_are_evicted_and_a_running_handler_is_not() {
     for stalled in [
         "",

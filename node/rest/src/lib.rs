@@ -7,7 +7,7 @@
 //! | Part | Purpose |
 //! |---|---|
 //! | [`config`] | Reads the settings file, and the settings of the port in it |
-//! | [`Endpoint`] | Gives the service a thread and its share of the open files |
+//! | [`Endpoint`] | Gives the service its threads and its share of the open files |
 //! | [`Port`] | Serves the probes, admits every other request, and counts the responses |
 //! | [`Gate`] | Applies the guard, and bounds the memory of bodies |
 //! | [`Logins`] | Logs each caller in to the brokers |
@@ -30,7 +30,7 @@ pub mod registry;
 
 pub use config::Service;
 pub use connections::{CallerConnections, SWEEP_INTERVAL};
-pub use endpoint::{Endpoint, Listener, Running};
+pub use endpoint::{Endpoint, Listener, QUEUED_CALLS_MAX, Running};
 pub use gate::{Gate, Refusal, Reservation, refuse_compressed, with_body};
 pub use logins::{Brokers, CallerTarget, Login, Logins};
 pub use port::{Api, Port, Reply};

@@ -61,6 +61,14 @@ pub(crate) async fn run(resources: Resources, mut messages: mpsc::UnboundedRecei
     }
 }
 
+/// Waits for the port and the brokers, neither of which may keep the other waiting. Cancel safe.
+async fn next_message(messages: &mut mpsc::UnboundedReceiver<Message>, connections: &mut CallerConnections) -> Message {
+    tokio::select! {
+        Some(message) = messages.recv() => message,
+        event = connections.next() => Message::Input(Input::Net(event)),
+    }
+}
+
 struct Driver<'a> {
     resources: &'a Resources,
     service: Service,
@@ -109,17 +117,18 @@ impl<'a> Driver<'a> {
             if catch_unwind(AssertUnwindSafe(|| self.service.step(clock.now(), input, &mut effects))).is_err() {
                 return;
             }
+            // Other threads act on the effects at once, and must then find the catalog and the metrics current.
+            let catalog = self.service.cluster().catalog();
+            self.resources
+                .catalog
+                .send_if_modified(|known| !Arc::ptr_eq(&std::mem::replace(known, catalog.clone()), catalog));
+            self.measure();
             for effect in effects.drain(..) {
                 match effect {
                     Effect::WakeAt(at) => wake = Some(at),
                     effect => self.execute(effect),
                 }
             }
-            let catalog = self.service.cluster().catalog();
-            self.resources
-                .catalog
-                .send_if_modified(|known| !Arc::ptr_eq(&std::mem::replace(known, catalog.clone()), catalog));
-            self.measure();
             self.sweep();
             let wait = wake.map(|at| clock.until(at));
             let is_overdue = inputs_since_wake >= INPUTS_PER_WAKE_MAX;
@@ -127,8 +136,7 @@ impl<'a> Driver<'a> {
                 biased;
                 () = std::future::ready(()), if is_overdue => Input::Wake,
                 Some(input) = self.results.1.recv() => input,
-                Some(message) = messages.recv() => self.accept(message),
-                event = self.connections.next() => Input::Net(event),
+                message = next_message(messages, &mut self.connections) => self.accept(message),
                 () = wait_or_yield(wait) => Input::Wake,
             };
         }
@@ -137,7 +145,7 @@ impl<'a> Driver<'a> {
     fn accept(&mut self, message: Message) -> Input {
         match message {
             Message::Input(input) => input,
-            Message::Request(id, call, pending) => {
+            Message::Request(id, call, pending, _permit) => {
                 let caller = pending.login.caller.clone();
                 self.connections.add_login(caller.login, &pending.login.security);
                 self.requests.insert(id, pending);

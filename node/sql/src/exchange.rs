@@ -1,15 +1,16 @@
 //! The messages between the handler of a request and the driver.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_rest::service::Response;
-use tidelog_rest_server::{Login, Reservation};
+use tidelog_rest_server::{Login, QUEUED_CALLS_MAX, Reservation};
 use tidelog_service::http::{BodyError, Request};
 use tidelog_sql_service::{Call, Input, SMALL_BUFFER_BYTES};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// How long a client may take to read a large response that is complete.
 const LARGE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -31,26 +32,29 @@ pub(crate) struct Pending {
 }
 
 pub(crate) enum Message {
-    Request(u64, Call, Box<Pending>),
+    /// With its place in the queue.
+    Request(u64, Call, Box<Pending>, OwnedSemaphorePermit),
     Input(Input),
 }
 
 /// Passes requests to the driver.
 pub(crate) struct Handle {
     messages: mpsc::UnboundedSender<Message>,
+    queued_calls: Arc<Semaphore>,
     next_id: AtomicU64,
 }
 
 impl Handle {
     pub(crate) fn new(messages: mpsc::UnboundedSender<Message>) -> Self {
-        Self { messages, next_id: AtomicU64::new(0) }
+        Self { messages, queued_calls: Arc::new(Semaphore::new(QUEUED_CALLS_MAX)), next_id: AtomicU64::new(0) }
     }
 
-    pub(crate) fn submit(&self, request: Request, login: Login, call: Call, memory: Reservation) -> Exchange {
+    pub(crate) async fn submit(&self, request: Request, login: Login, call: Call, memory: Reservation) -> Exchange {
+        let permit = Arc::clone(&self.queued_calls).acquire_owned().await.expect("the semaphore is never closed");
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, outputs) = mpsc::unbounded_channel();
         let pending = Box::new(Pending { login, outputs: sender, _memory: memory });
-        let _ = self.messages.send(Message::Request(id, call, pending));
+        let _ = self.messages.send(Message::Request(id, call, pending, permit));
         Exchange { id, request, messages: self.messages.clone(), outputs, wants_body: false }
     }
 }

@@ -1,8 +1,8 @@
 //! Hosts the SQL server: runs its Connect worker, and keeps its local stores. Its port, logins and metrics are those
 //! of `tidelog-rest-server`.
 //!
-//! The service, the worker and each persistent query have threads of their own. Beside a broker, they have a lower
-//! priority than it, and a panic in one of them does not end the process.
+//! The port, the service, the worker and each persistent query have threads of their own. Beside a broker, they have a
+//! lower priority than it, and a panic in one of them does not end the process.
 //!
 //! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
 

@@ -46,7 +46,8 @@ impl Api for SqlApi {
         } else {
             port.gate.read(&mut request, BODY_BYTES_MAX, Call::parse).await.map_err(Self::refuse)?
         };
-        let mut exchange = port.api.handle.submit(request, login, call?, memory);
+        let call = call?;
+        let mut exchange = port.api.handle.submit(request, login, call, memory).await;
         match exchange.next().await {
             Some(Output::Whole(Response { status, content_type, body })) if body.len() > SMALL_BUFFER_BYTES => {
                 let head = http::Response::new(http::status(status)).header("content-length", &body.len().to_string());

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::deliveries::{Deliveries, Delivery};
 use super::metrics::Metrics;
 use super::registry::Registry;
-use crate::{CallerConnections, Login, Reservation, SWEEP_INTERVAL};
+use crate::{CallerConnections, Login, QUEUED_CALLS_MAX, Reservation, SWEEP_INTERVAL};
 
 struct Submitted {
     id: u64,
@@ -28,7 +28,7 @@ struct Submitted {
 
 /// Passes calls to the driver.
 pub(super) struct Handle {
-    requests: mpsc::UnboundedSender<Submitted>,
+    requests: mpsc::Sender<Submitted>,
     deliveries: Arc<Deliveries>,
     last_id: AtomicU64,
 }
@@ -43,11 +43,13 @@ impl Handle {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let delivery = call.fetched_instance().map(|instance| self.deliveries.begin(id, &login.caller.user, instance));
         let (responder, response) = oneshot::channel();
-        let _ = self.requests.send(Submitted { id, login: Arc::clone(login), call, responder, _memory: memory });
-        (
-            async { response.await.unwrap_or_else(|_| error_response(500, "The REST proxy has failed; see its log.")) },
-            delivery,
-        )
+        let submitted = Submitted { id, login: Arc::clone(login), call, responder, _memory: memory };
+        let requests = self.requests.clone();
+        let response = async move {
+            let _ = requests.send(submitted).await;
+            response.await.unwrap_or_else(|_| error_response(500, "The REST proxy has failed; see its log."))
+        };
+        (response, delivery)
     }
 }
 
@@ -55,7 +57,7 @@ pub(super) struct Driver {
     proxy: Proxy,
     registry: Registry,
     connections: CallerConnections,
-    requests: mpsc::UnboundedReceiver<Submitted>,
+    requests: mpsc::Receiver<Submitted>,
     inputs: mpsc::UnboundedReceiver<Input>,
     input_sender: mpsc::UnboundedSender<Input>,
     responders: BTreeMap<u64, oneshot::Sender<Response>>,
@@ -66,7 +68,7 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(proxy: Proxy, registry: Registry, connections_max: usize) -> (Handle, Self) {
-        let (request_sender, requests) = mpsc::unbounded_channel();
+        let (request_sender, requests) = mpsc::channel(QUEUED_CALLS_MAX);
         let (input_sender, inputs) = mpsc::unbounded_channel();
         let deliveries = Arc::new(Deliveries::new(input_sender.clone()));
         let handle = Handle { requests: request_sender, deliveries, last_id: AtomicU64::new(0) };
@@ -88,26 +90,33 @@ impl Driver {
         let clock = Clock::start();
         let mut wake = None;
         let mut effects = Vec::new();
+        let mut received: Option<Submitted> = None;
         loop {
-            // A failed delivery must reach the proxy before the fetch that its caller has sent since.
-            let input = tokio::select! {
-                biased;
-                Some(input) = self.inputs.recv() => input,
-                event = self.connections.next() => Input::Net(event),
-                Some(request) = self.requests.recv() => {
-                    let Submitted { id, login, call, responder, .. } = request;
-                    if call.is_fetch() && responder.is_closed() {
+            // A failed delivery must reach the proxy before the fetch that its caller has sent since. The port's thread
+            // may send both at any time, so `inputs` is checked after a request has been received.
+            let input = if let Ok(input) = self.inputs.try_recv() {
+                input
+            } else if let Some(Submitted { id, login, call, responder, .. }) = received.take() {
+                if call.is_fetch() && responder.is_closed() {
+                    continue;
+                }
+                let caller = login.caller.clone();
+                self.responders.insert(id, responder);
+                self.connections.add_login(caller.login, &login.security);
+                self.logins.insert(caller.login, login);
+                Input::Request(id, caller, call)
+            } else {
+                tokio::select! {
+                    Some(input) = self.inputs.recv() => input,
+                    event = self.connections.next() => Input::Net(event),
+                    Some(request) = self.requests.recv() => {
+                        received = Some(request);
                         continue;
                     }
-                    let caller = login.caller.clone();
-                    self.responders.insert(id, responder);
-                    self.connections.add_login(caller.login, &login.security);
-                    self.logins.insert(caller.login, login);
-                    Input::Request(id, caller, call)
-                }
-                () = sleep(wake.map(|at| clock.until(at))) => {
-                    wake = None;
-                    Input::Wake
+                    () = sleep(wake.map(|at| clock.until(at))) => {
+                        wake = None;
+                        Input::Wake
+                    }
                 }
             };
             self.proxy.step(clock.now(), input, &mut effects);

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::metrics::Metrics;
-use crate::Reservation;
+use crate::{QUEUED_CALLS_MAX, Reservation};
 
 /// Where the response to a call goes.
 pub(super) struct Responder {
@@ -23,19 +23,19 @@ pub(super) struct Responder {
 
 /// Passes calls to the driver.
 #[derive(Clone)]
-pub(super) struct Handle(mpsc::UnboundedSender<(Call, Responder)>);
+pub(super) struct Handle(mpsc::Sender<(Call, Responder)>);
 
 impl Handle {
     /// Also returns the requests for [`run`].
-    pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<(Call, Responder)>) {
-        let (sender, requests) = mpsc::unbounded_channel();
+    pub(super) fn new() -> (Self, mpsc::Receiver<(Call, Responder)>) {
+        let (sender, requests) = mpsc::channel(QUEUED_CALLS_MAX);
         (Self(sender), requests)
     }
 
     /// Returns an error only if the driver has ended, so that the result of the call is unknown.
     pub(super) async fn submit(&self, call: Call, memory: Reservation) -> Result<Response, Response> {
         let (sender, response) = oneshot::channel();
-        let _ = self.0.send((call, Responder { sender, _memory: memory }));
+        let _ = self.0.send((call, Responder { sender, _memory: memory })).await;
         response.await.map_err(|_| Response::error(500, "The schema registry has failed; see its log."))
     }
 }
@@ -52,7 +52,7 @@ impl Drop for Published<'_> {
 pub(super) async fn run(
     mut registry: Registry,
     security: Security,
-    mut requests: mpsc::UnboundedReceiver<(Call, Responder)>,
+    mut requests: mpsc::Receiver<(Call, Responder)>,
     metrics: &Metrics,
 ) {
     let clock = Clock::start();

@@ -7,6 +7,8 @@ mod connection;
 mod guard;
 mod http2;
 mod message;
+#[cfg(not(madsim))]
+mod own_thread;
 
 use std::convert::Infallible;
 use std::io::{self, Cursor};
@@ -23,6 +25,8 @@ pub use self::connection::Connection;
 use self::connection::{Phase, Socket, TRANSFER_MAX};
 pub use self::guard::{Guard, Refusal};
 pub use self::message::{BodyError, Handler, Request, Response, SMALL_BODY_BYTES_MAX, status};
+#[cfg(not(madsim))]
+pub use self::own_thread::STACK_BYTES;
 use crate::host::{TcpStream, sockopt};
 use crate::limits::{HEALTH_REQUEST_BYTES_MAX, KEEPALIVE_AFTER};
 use crate::net::{Acceptor, PortSlot, PortSlots};
@@ -50,11 +54,6 @@ impl HttpServer {
     /// Accepts connections until the future is dropped, and serves each in a task of its own.
     pub async fn serve(self, acceptor: Acceptor) {
         self.accept(acceptor, false).await;
-    }
-
-    /// Like [`Self::serve`], and also for clients of HTTP/2. The port must have no probes.
-    pub async fn serve_with_http2(self, acceptor: Acceptor) {
-        self.accept(acceptor, true).await;
     }
 
     async fn accept(self, mut acceptor: Acceptor, has_http2: bool) {

@@ -8,14 +8,14 @@ use tidelog_connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
 use tidelog_service::caller::Access;
 use tidelog_service::http::{self, BodyError, Guard, HttpServer, Method, Refusal, Request, Response, StatusCode};
 use tidelog_service::metrics::Exporter;
-use tidelog_service::{debug, info, memory};
+use tidelog_service::{debug, error, memory};
 use tokio::sync::{mpsc, oneshot};
 
 use super::audit::change_of;
 use super::loggers;
 use super::plugin::Checker;
 use crate::metrics::WorkerScraper;
-use crate::net::{Acceptor, rest_share};
+use crate::net::rest_share;
 use crate::tls::{HttpHandshaker, ServerTls};
 
 /// Marks a response that may be out of date.
@@ -58,9 +58,8 @@ impl Api {
             handler: Box::new(move |request| Box::pin(Arc::clone(&api).respond(request))),
             log_failure: |peer, error| debug!(%peer, %error, "a connection to the REST API ended"),
         };
-        match tokio::net::TcpListener::from_std(bound) {
-            Ok(socket) => server.serve(Acceptor::new(socket, "REST API")).await,
-            Err(error) => info!(%error, "the REST API stopped"),
+        if let Err(error) = server.serve_on_own_thread(bound, "REST API", false).await {
+            error!("cannot serve the REST API ({error}): raise the limit on open files");
         }
     }
 
