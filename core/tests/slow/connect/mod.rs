@@ -3,6 +3,7 @@
 mod bad_records;
 mod distributed;
 mod isolation;
+mod memory;
 mod own_flush;
 mod sharing;
 mod with_broker;

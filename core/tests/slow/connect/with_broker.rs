@@ -22,6 +22,8 @@ pub(super) struct Running {
     wake_at: Option<Instant>,
     /// Its connections, by their names here.
     streams: BTreeMap<ConnId, (u64, FrameReader)>,
+    /// Whether the connector replies to a `Put`.
+    pub(super) accepts: bool,
     /// Whether it makes durable what it is told to.
     pub(super) flushes: bool,
     /// Whether the connector has closed.
@@ -81,6 +83,7 @@ pub(super) fn tasks_on(worker: &str, more: &Json, change: impl Fn(&mut TaskSpec)
             task,
             wake_at: None,
             streams,
+            accepts: true,
             flushes: true,
             closed: false,
             put: Vec::new(),
@@ -147,6 +150,9 @@ impl World {
                     ToConnector::Put { id, records } => {
                         running.put.extend(records.iter().map(|record| (record.place.partition, record.offset)));
                         running.put_sizes.push(records.len());
+                        if !running.accepts {
+                            return None;
+                        }
                         let rejected = records.into_iter().filter(|record| running.rejects == Some(record.offset));
                         let refused =
                             rejected.map(|it| Refused { place: it.place, offset: it.offset, why: "no".into() });

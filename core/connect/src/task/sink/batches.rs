@@ -1,7 +1,8 @@
 //! Converts the records that a sink task has fetched into batches for its connector.
 //!
 //! A small record can expand to a large value, so records are converted only as the connector takes them, in batches of
-//! a limited size. That limit also bounds the time that one step spends on conversion.
+//! a limited size. That limit also bounds the time that one step spends on conversion. The batches count against the
+//! memory pool of the process, and are small while that is scarce.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 use tidelog_spi::contract::{Class, SinkRecord, TopicPartition};
 
 use super::offsets::SinkOffsets;
+use crate::client::memory::{GRANT_BYTES_MIN, MemoryAccount};
 use crate::client::{Consumed, Progress, Record};
 use crate::task::bad_records::{BadRecords, Origin};
 use crate::task::pipeline::{Pipeline, Unconverted, serialized_bytes};
@@ -39,6 +41,8 @@ pub(in crate::task) struct Batches {
     /// The batch that the connector gets next.
     pub(super) next: Batch,
     pub(super) limits: WorkLimits,
+    /// Holds the converted records. The task's client counts the unconverted ones.
+    account: Option<Box<dyn MemoryAccount>>,
 }
 
 impl Batches {
@@ -49,6 +53,19 @@ impl Batches {
             polled_to: Vec::new(),
             next: Batch::default(),
             limits: spec.client.limits.clone(),
+            account: spec.client.memory.0.map(|open| open()),
+        }
+    }
+
+    pub(super) fn is_memory_scarce(&self) -> bool {
+        self.account.as_ref().is_some_and(|account| account.is_scarce())
+    }
+
+    /// Counts the next batch, and the `put_bytes` that the connector has not accepted yet.
+    pub(super) fn report_memory(&mut self, put_bytes: usize) {
+        let next_bytes = if self.next.records.is_empty() { 0 } else { self.next.bytes };
+        if let Some(account) = &mut self.account {
+            account.set(put_bytes + next_bytes);
         }
     }
 
@@ -91,10 +108,12 @@ impl Batches {
         bad_records: &mut BadRecords,
         actions: &mut Actions,
     ) -> Result<(), End> {
+        let bytes_max = if self.is_memory_scarce() { GRANT_BYTES_MIN } else { usize::MAX };
         let batch = &mut self.next;
         batch.records.reserve(self.unconverted.len());
         batch.bytes = 0;
         while !self.limits.is_reached(WorkLimit::SinkBatchBytes, batch.bytes)
+            && batch.bytes < bytes_max
             && let Some(mut record) = self.unconverted.pop_front()
         {
             let topic = match topics.iter().find(|name| ***name == *record.topic) {

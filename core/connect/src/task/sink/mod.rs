@@ -300,9 +300,11 @@ impl Sink {
     }
 
     /// Returns whether the memory budget allows another batch. Dead letters, and a `Put` with a very large record, must
-    /// be acknowledged first.
+    /// be acknowledged first. While memory is scarce, so must any `Put`.
     fn wants_records(&self) -> bool {
+        let must_wait = self.putting && self.batches.is_memory_scarce();
         self.batches.next.records.is_empty()
+            && !must_wait
             && !self.bad_records.are_pending()
             && self.put_size.1 < 2 * self.batches.limits.get(WorkLimit::SinkBatchBytes)
     }
@@ -358,6 +360,7 @@ impl Sink {
             self.call(Call::Subscribe, Operation::Subscribe { topics, group: self.group.clone() }, actions);
         }
         self.put(actions);
+        self.batches.report_memory(self.put_size.1);
         self.release_partitions(now, actions);
         self.is_poll_deferred = has_large_put(actions);
         self.poll(now, actions);
