@@ -63,7 +63,7 @@ pub enum Share {
     Replication,
     /// Partitions, producers and groups.
     State,
-    /// The records that the Kafka clients in the process hold.
+    /// The records that the Kafka clients in the process hold, and the caches of SQL queries.
     Clients,
 }
 
@@ -168,7 +168,8 @@ pub fn warn_if_set_in_node(flag: &str, setting: Option<MemoryBudget>) {
     }
 }
 
-fn clients_limit_bytes() -> u64 {
+/// Returns the limit of [`Share::Clients`] in this process.
+pub fn clients_limit_bytes() -> u64 {
     let budget = MemoryBudget::of_process();
     if IS_STANDALONE.load(Ordering::Relaxed) {
         return budget.bytes() / PARTS * STANDALONE_CLIENTS_PARTS;

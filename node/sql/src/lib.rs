@@ -8,6 +8,7 @@
 
 #![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
 
+mod cache_memory;
 mod config;
 mod driver;
 mod exchange;

@@ -21,14 +21,16 @@ use tidelog_service::warn;
 use tidelog_sql::engine::{Change, MemoryStore, Store, StoreError};
 use tidelog_sql_connect::{Cluster, LocalStore, connector_name};
 
+use crate::cache_memory::{CacheMemory, ROWS, STORES};
+
 type Reader = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 const TABLE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("state");
 const SUFFIX: &str = ".redb";
-const CACHE_BYTES: usize = 8 * 1024 * 1024;
+const CACHE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The changes of one transaction. Its pages must fit into the cache, or they are written twice.
 const TRANSACTION_CHANGES: usize = 256;
-/// A temporary store gets a file once this much has been written to it.
+/// A temporary store gets a file once this much has been written to it, or earlier if memory is short.
 const MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The space that stores leave to others, such as a broker on the same disk.
 const FREE_BYTES_MIN: u64 = 512 * 1024 * 1024;
@@ -51,7 +53,7 @@ impl StateDir {
 
     /// Returns an empty store that disappears when it is dropped or the process ends.
     pub fn temporary(&self) -> DiskStore {
-        DiskStore { dir: self.clone(), path: None, content: Content::Memory(MemoryStore::default(), 0) }
+        DiskStore { dir: self.clone(), path: None, content: Content::in_memory(), rows: CacheMemory::new(&ROWS) }
     }
 
     /// Returns the store of a query's connector. Its file is opened at the first use.
@@ -60,6 +62,7 @@ impl StateDir {
             dir: self.clone(),
             path: Some(self.0.join(format!("{connector}{SUFFIX}"))),
             content: Content::Closed,
+            rows: CacheMemory::new(&ROWS),
         }
     }
 
@@ -90,8 +93,14 @@ impl StateDir {
 enum Content {
     Closed,
     /// The entries, and the size of all writes.
-    Memory(MemoryStore, usize),
+    Memory(MemoryStore, CacheMemory),
     File(Box<OpenFile>),
+}
+
+impl Content {
+    fn in_memory() -> Self {
+        Self::Memory(MemoryStore::default(), CacheMemory::new(&STORES))
+    }
 }
 
 #[derive(Debug)]
@@ -123,6 +132,7 @@ struct OpenFile {
     /// The state after the last write. It is dropped before the next, so that it holds no old pages.
     reader: Option<Reader>,
     database: Database,
+    _cache: CacheMemory,
 }
 
 impl OpenFile {
@@ -130,9 +140,11 @@ impl OpenFile {
         if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
             return Err(DatabaseError::DatabaseAlreadyOpen);
         }
+        let mut cache = CacheMemory::new(&STORES);
+        cache.set(CACHE_BYTES_MAX.min(cache.limit()));
         let mut builder = Database::builder();
-        builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
-        Ok(Self { reader: None, database: builder.create_with_backend(UnsyncedFile(file))? })
+        builder.set_cache_size(cache.bytes()).set_check_integrity_on_open(true);
+        Ok(Self { reader: None, database: builder.create_with_backend(UnsyncedFile(file))?, _cache: cache })
     }
 
     /// Returns `None` before the first write.
@@ -194,6 +206,8 @@ pub struct DiskStore {
     /// `None` for a temporary store.
     path: Option<PathBuf>,
     content: Content,
+    /// The memory of the engine's cache in front of the store.
+    rows: CacheMemory,
 }
 
 impl DiskStore {
@@ -253,8 +267,9 @@ impl Store for DiskStore {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
         if let Content::Memory(memory, written) = self.open()? {
             let sizes = changes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
-            *written += sizes.sum::<usize>() + size_of_val(changes);
-            if *written <= MEMORY_BYTES_MAX {
+            let bytes = written.bytes() + sizes.sum::<usize>() + size_of_val(changes);
+            if bytes <= MEMORY_BYTES_MAX.min(written.limit()) {
+                written.set(bytes);
                 return memory.write(changes);
             }
         }
@@ -268,12 +283,17 @@ impl Store for DiskStore {
         let Content::File(file) = &mut self.content else { return Err(self.error("it is not open")) };
         file.write(changes).map_err(|error| self.error(error))
     }
+
+    fn cache_limit(&mut self, used_bytes: usize) -> usize {
+        self.rows.set(used_bytes);
+        self.rows.limit()
+    }
 }
 
 impl LocalStore for DiskStore {
     fn clear(&mut self) -> Result<(), StoreError> {
         let Some(path) = &self.path else {
-            self.content = Content::Memory(MemoryStore::default(), 0);
+            self.content = Content::in_memory();
             return Ok(());
         };
         remove(path).map_err(|error| self.error(error))?;

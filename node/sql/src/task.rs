@@ -3,7 +3,7 @@
 //! A busy query or a slow disk therefore delays neither the worker's heartbeats nor a broker in the same process.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_connect::builtin::Builtin;
@@ -11,11 +11,9 @@ use tidelog_registry_client::RegistryHttp;
 use tidelog_service::client::{Connections, sleep};
 use tidelog_service::clock::Clock;
 use tidelog_service::host::random;
-use tidelog_service::memory::MemoryBudget;
 use tidelog_spi::contract::{Class, FromConnector};
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::Settings;
-use tidelog_sql::limits::CACHE_BYTES;
 use tidelog_sql_connect::{Input, LocalStore as _, LogSettings, QueryConnector, QueryTask};
 use tidelog_worker::connect::{Attempt, Launcher};
 use tokio::sync::{mpsc, watch};
@@ -24,9 +22,6 @@ use crate::store::{DiskStore, StateDir};
 
 /// Expressions need 2 MiB at most.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
-/// The caches of all queries together take one such part of the memory budget.
-const CACHES_PARTS: u64 = 8;
-const CACHE_BYTES_MIN: usize = 4 * 1024 * 1024;
 
 /// Returns what a worker needs to run persistent queries.
 pub(crate) fn launcher(
@@ -35,7 +30,6 @@ pub(crate) fn launcher(
     log: Option<LogSettings>,
     catalog: watch::Receiver<Arc<Catalog>>,
 ) -> Launcher {
-    let caches = Arc::new(());
     Arc::new(move |builtin: &Builtin, attempt: Attempt| {
         let Some(connector) = builtin.downcast_ref::<QueryConnector>() else { return Some(attempt) };
         let replies = attempt.replies.clone();
@@ -46,7 +40,6 @@ pub(crate) fn launcher(
             registry: registry.clone(),
             log: log.clone(),
             catalog: catalog.clone(),
-            caches: Arc::downgrade(&caches),
         };
         if let Err(error) = thread.spawn(move || host.run(attempt)) {
             let why = format!("cannot start a thread: {error}");
@@ -63,8 +56,6 @@ struct Host {
     registry: Option<Arc<RegistryHttp>>,
     log: Option<LogSettings>,
     catalog: watch::Receiver<Arc<Catalog>>,
-    /// Counts the queries with a cache. Each of them has a strong reference, and so has the launcher.
-    caches: Weak<()>,
 }
 
 impl Host {
@@ -102,7 +93,6 @@ impl Host {
         };
         self.log.take().into_iter().for_each(|log| task.set_processing_log(log));
         self.catalog.mark_changed();
-        let _cache = if task.is_stateful() { self.caches.upgrade() } else { None };
         let mut connections = Connections::new(move |_| security.clone());
         let (response_sender, mut responses) = mpsc::unbounded_channel();
         let clock = Clock::start();
@@ -119,7 +109,6 @@ impl Host {
             if self.catalog.has_changed().unwrap_or(false) {
                 task.set_catalog(Arc::clone(&self.catalog.borrow_and_update()));
             }
-            task.set_cache_bytes(cache_bytes(MemoryBudget::of_process().bytes(), self.caches.strong_count()));
             let output = task.step(clock.now(), input, &mut self.store);
             wake_at = output.wake_at;
             output.net.into_iter().for_each(|effect| connections.execute(effect));
@@ -132,12 +121,6 @@ impl Host {
             }
         }
     }
-}
-
-/// Returns the size of each query's cache, given the number of references to [`Host::caches`].
-fn cache_bytes(budget: u64, references: usize) -> usize {
-    let queries = references.saturating_sub(1).max(1);
-    ((budget / CACHES_PARTS) as usize / queries).clamp(CACHE_BYTES_MIN, CACHE_BYTES)
 }
 
 /// The connections share the thread, so a busy query must yield. A timer would make it wait for the next millisecond.

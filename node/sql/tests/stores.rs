@@ -3,6 +3,7 @@
 use std::fs;
 
 use bytes::Bytes;
+use tidelog_service::memory::{self, MemoryBudget, Process};
 use tidelog_sql::engine::{Change, MemoryStore, Store};
 use tidelog_sql_connect::LocalStore as _;
 use tidelog_sql_server::store::StateDir;
@@ -80,6 +81,36 @@ fn temporary_store_outgrows_memory_without_leaving_a_file() {
         assert!(contents(&mut store) == contents(&mut model), "after key {key}");
     }
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn caches_of_many_queries_share_the_memory_of_the_clients() {
+    const MIB: usize = 1 << 20;
+    memory::configure(Process::Node, MemoryBudget::read(Some("2147483648")).unwrap());
+    let share = memory::clients_limit_bytes() as usize;
+    let scratch = Scratch::new();
+    let dir = StateDir::open(scratch.path()).unwrap();
+    let mut stores = Vec::from_iter((0..32).map(|number| dir.persistent(&format!("q-{number}"))));
+    for store in &mut stores {
+        assert_eq!(store.get(&[1]), Ok(None));
+    }
+    // The stores of the other tests count too.
+    let files = memory::clients_used_bytes() as usize;
+    assert!((16 * MIB..share / 2).contains(&files), "{files}");
+
+    // Each engine fills its cache to the limit, in turn.
+    let mut sizes = [0; 32];
+    for _ in 0..100 {
+        for (store, size) in stores.iter_mut().zip(&mut sizes) {
+            *size = store.cache_limit(*size);
+            store.cache_limit(*size);
+        }
+    }
+    let rows: usize = sizes.iter().sum();
+    assert!(rows <= share * 3 / 8 && rows <= memory::clients_used_bytes() as usize, "{sizes:?}");
+    assert!(sizes.iter().all(|size| *size >= MIB), "{sizes:?}");
+    stores.truncate(1);
+    assert_eq!(stores[0].cache_limit(0), share * 3 / 16);
 }
 
 #[test]

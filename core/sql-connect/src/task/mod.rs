@@ -131,19 +131,6 @@ impl QueryTask {
         self.log = Some(Log::new(self.new_link(), settings));
     }
 
-    /// Returns whether the query has state, and so a cache.
-    pub fn is_stateful(&self) -> bool {
-        self.spec.query.plan.is_stateful()
-    }
-
-    /// Changes the size of the cache.
-    pub fn set_cache_bytes(&mut self, bytes: usize) {
-        self.settings.cache_bytes = bytes;
-        if let Phase::Running(running) = &mut self.phase {
-            running.runner.engine.set_cache_bytes(bytes);
-        }
-    }
-
     /// Passes on the current catalog, which shows the queries that write the task's inputs or read its output. Without
     /// one, a join or a window does not wait for other queries.
     pub fn set_catalog(&mut self, catalog: Arc<Catalog>) {

@@ -59,7 +59,7 @@ pub(super) struct Cache {
     hand: usize,
     /// Whether the store has no row that is not here too.
     is_complete: bool,
-    memory: usize,
+    pub(super) memory: usize,
     /// An estimate of the current step's changelog, which [counts large rows less](FULLY_COUNTED_BYTES).
     pub(super) step_bytes: usize,
     pub(super) state_bytes: u64,

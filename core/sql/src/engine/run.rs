@@ -21,7 +21,7 @@ use crate::source::SourceKind;
 /// The settings that the host chooses for an engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// The size of the cache.
+    /// The size of the cache, unless the store [allows less](Store::cache_limit).
     pub cache_bytes: usize,
     /// The largest key, value and headers that the output topic accepts.
     pub record_bytes: usize,
@@ -78,6 +78,8 @@ pub struct Engine {
     inputs: Inputs,
     pipeline: Pipeline,
     memory: Memory,
+    /// The size that the cache may have at present.
+    cache_limit: usize,
     /// As of the last step.
     progress: Progress,
     has_input_ended: bool,
@@ -95,7 +97,8 @@ impl Engine {
         store: &mut dyn Store,
     ) -> Result<Self, QueryError> {
         let mut cache = if plan.is_stateful() {
-            Cache::open(store, progress.step, settings.cache_bytes / 4, &settings.limits)?
+            let preload = settings.cache_bytes.min(store.cache_limit(0)) / 4;
+            Cache::open(store, progress.step, preload, &settings.limits)?
         } else {
             Cache::default()
         };
@@ -120,8 +123,9 @@ impl Engine {
         };
         let inputs = Inputs::new(&plan, &progress, &settings);
         let pipeline = Pipeline::new(&plan, &progress.watermarks, settings.record_bytes);
-        Ok(Self {
+        let mut engine = Self {
             plan,
+            cache_limit: settings.cache_bytes,
             settings,
             inputs,
             pipeline,
@@ -129,7 +133,9 @@ impl Engine {
             last: progress.unfinished,
             progress,
             has_input_ended: false,
-        })
+        };
+        engine.update_cache_limit(store);
+        Ok(engine)
     }
 
     /// Returns the plan.
@@ -151,9 +157,10 @@ impl Engine {
         if self.pipeline.is_unfinished() { self.last } else { None }
     }
 
-    /// Changes the size of the cache. It shrinks in the next run.
-    pub fn set_cache_bytes(&mut self, bytes: usize) {
-        self.settings.cache_bytes = bytes;
+    fn update_cache_limit(&mut self, store: &mut dyn Store) {
+        if self.plan.is_stateful() {
+            self.cache_limit = self.settings.cache_bytes.min(store.cache_limit(self.memory.cache.memory));
+        }
     }
 
     /// Sets the queries whose times the host [passes on](Self::publish) for an input.
@@ -229,6 +236,7 @@ impl Engine {
             Ok(()) => {}
         }
         self.memory.cx.now = now.wall;
+        self.update_cache_limit(store);
         self.refresh_times();
         for _ in 0..self.settings.limits.get(WorkLimit::QueryRecords) {
             if let Some(status) =
@@ -254,7 +262,7 @@ impl Engine {
             Some(Status::Finished)
         } else if cache.state_bytes > self.plan.options.state_limit {
             Some(Status::StateLimit)
-        } else if !cache.trim(self.settings.cache_bytes) {
+        } else if !cache.trim(self.cache_limit) {
             Some(if cache.has_changes() { Status::StepFull } else { Status::NeedsFlush })
         } else {
             self.memory.is_step_full().then_some(Status::StepFull)
@@ -313,6 +321,7 @@ impl Engine {
     /// Ends the current step. Returns `None` if nothing has changed since the last one.
     pub fn end_step(&mut self, store: &mut dyn Store) -> Result<Option<Step>, QueryError> {
         self.pipeline.end_step(&mut self.memory.work(store))?;
+        self.update_cache_limit(store);
         let mut step = std::mem::take(&mut self.memory.step);
         let fatal = &self.plan.options.fatal_problems;
         if let Some(error) = step.errors.iter().find(|error| fatal.iter().any(|name| name == error.problem.name())) {

@@ -18,6 +18,11 @@ pub trait Store {
 
     /// Applies all changes in their order, or none of them.
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError>;
+
+    /// Receives the size of the engine's cache in front of this store, and returns the size that the host allows it.
+    fn cache_limit(&mut self, _used_bytes: usize) -> usize {
+        usize::MAX
+    }
 }
 
 /// A failure of a [`Store`]. The host deletes the store, and restores it from the changelog.
