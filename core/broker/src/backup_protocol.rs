@@ -28,6 +28,23 @@ pub(crate) struct Request {
     pub(crate) range: Option<PinnedRange>,
     #[prost(message, optional, tag = "10")]
     pub(crate) stored: Option<Stored>,
+    /// Set in [`Step::Release`].
+    #[prost(enumeration = "Ending", tag = "11")]
+    pub(crate) ending: i32,
+    /// Whether this is the one broker that adds the ending to its audit log.
+    #[prost(bool, tag = "12")]
+    pub(crate) must_log: bool,
+}
+
+/// The outcome of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
+pub(crate) enum Ending {
+    /// The run continues, or its command is from 0.5.0.
+    Unknown = 0,
+    Complete = 1,
+    /// The backup is stored, but misses partitions.
+    Partial = 2,
+    Failed = 3,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
@@ -48,7 +65,7 @@ pub(crate) enum Step {
     Renew = 6,
     /// Makes the broker check the files of the range's partition.
     Scrub = 7,
-    /// Ends the hold and the pins.
+    /// Ends the hold and the pins, and reports the [`Ending`]. It needs no lease.
     Release = 8,
     /// Has the controller record a stored backup. It needs no lease.
     Record = 9,

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from crc32c import crc32c
-from harness import TIDELOG, Broker, Program, http_request, wait_until
+from harness import TIDELOG, Broker, Cluster, Program, http_request, wait_until
 
 from .test_backup import backup, create, fill, records, refusal, restore, target
 
@@ -133,4 +133,32 @@ def test_metrics_and_the_audit_log_show_backups_and_the_pause(tmp_path: Path) ->
         node.cli("backup", "resume")
         assert metric(node, "tidelog_cluster_paused") == 0
         node.stop()
-    assert changes() == [f"backup {created['backup']}", "tidelog.restore.paused"]
+    assert changes() == [f"backup {created['backup']}: complete", "tidelog.restore.paused"]
+
+
+def test_audit_logs_have_each_backup_once_with_its_outcome(tmp_path: Path) -> None:
+    store, audit = tmp_path / "store", tmp_path / "audit"
+
+    def logged() -> list[tuple[str, str]]:
+        lines = [json.loads(line) for line in audit.read_text().split("\n")[:-1]]
+        return sorted((it["detail"].split(": ")[1], it["result"]) for it in lines if it.get("operation") == "Read")
+
+    audit.touch()
+    with Cluster(3, lambda: Broker(settings={"tidelog.audit.file": audit})) as cluster:
+        first, second, _ = cluster.brokers
+        first.create_topic("events", 3)
+        fill(first, 2000)
+        with slow_create(store, first):
+            wait_until(lambda: list(store.glob("backups/runs/*/1")), "the command to save its progress")
+        wait_until(logged, "the lease of the killed command to end")
+
+        # The broker that has pinned the image restarts, so the command makes another cut.
+        with slow_create(store, second) as command:
+            wait_until(lambda: len(list(store.glob("backups/runs/*/1"))) == 2, "the second command to do so")
+            first.kill_and_restart()
+            assert command.wait() == 0
+        shutil.rmtree(store)
+        assert "--adopt-store" in refusal("backup", "create", "--store", store, "-b", second.address)
+        for node in cluster.brokers:
+            node.stop()
+    assert logged() == [("abandoned", "REQUEST_TIMED_OUT"), ("complete", "OK"), ("failed", "UNKNOWN_SERVER_ERROR")]

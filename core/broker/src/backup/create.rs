@@ -14,7 +14,7 @@ use super::host::{Host, Io, Progress};
 use super::missing::{self, Missing};
 use super::packer::Packer;
 use super::retries::{Retries, Setback};
-use crate::backup_protocol::Step;
+use crate::backup_protocol::Ending;
 use crate::controller::responses::is_internal;
 use crate::id::{RaftGroupId, TopicId};
 use crate::time::Duration;
@@ -68,7 +68,7 @@ pub async fn create(host: &mut dyn Host, options: CreateOptions, excludes: Exclu
     let mut run = Run {
         options: &options,
         excludes,
-        attempt: Attempt { run: options.id, number: 0, brokers: Vec::new() },
+        attempt: Attempt { run: options.id, number: 0, brokers: Vec::new(), ending: Ending::Unknown },
         retries: Retries::new(options.timeout),
         topics: BTreeMap::new(),
     };
@@ -90,7 +90,12 @@ pub async fn create(host: &mut dyn Host, options: CreateOptions, excludes: Exclu
         }
     };
     io.renewals.clear();
-    run.attempt.broadcast(io, Step::Release).await;
+    let ending = match &result {
+        Ok(created) if created.summary.missing_partitions == 0 => Ending::Complete,
+        Ok(_) => Ending::Partial,
+        Err(_) => Ending::Failed,
+    };
+    run.attempt.release(io, ending).await;
     // After a failure of the store, a marker could list a chunk that is missing, or the manifest could still appear.
     if let (Err(Error::Changed(..) | Error::Refused(_)), Some(target)) = (&result, &mut target) {
         target.packer.abandon(io).await;

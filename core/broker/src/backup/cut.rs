@@ -18,7 +18,7 @@ use super::contents::decode_image;
 use super::format::BackupId;
 use super::host::{Done, Failure, Io, Op, Reads};
 use super::missing::{AllMissing, Missing};
-use crate::backup_protocol::{Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step};
+use crate::backup_protocol::{Ending, Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step};
 use crate::controller::image::Image;
 use crate::id::{FileId, NodeId, RaftGroupId};
 use crate::log::{Manifest, PortableLog};
@@ -34,8 +34,9 @@ const HOLD_RESPONSE_MAX: Duration = Duration::from_millis(1_500);
 pub(super) struct Attempt {
     pub(super) run: BackupId,
     pub(super) number: u32,
-    /// The brokers that may have pins.
+    /// The brokers that may have pins. The first one pins the image, and adds the run to its audit log.
     pub(super) brokers: Vec<NodeId>,
+    pub(super) ending: Ending,
 }
 
 /// A consistent cut.
@@ -74,7 +75,15 @@ pub(super) fn log_manifest(pin: &Pin) -> Result<Manifest, Error> {
 
 impl Attempt {
     pub(super) fn request(&self, node: Option<NodeId>, step: Step, range: Option<PinnedRange>) -> Op {
-        let request = Request { run: self.run.0, attempt: self.number, step: step.into(), range, stored: None };
+        let request = Request {
+            run: self.run.0,
+            attempt: self.number,
+            step: step.into(),
+            range,
+            stored: None,
+            ending: self.ending.into(),
+            must_log: step == Step::Release && node == self.brokers.first().copied(),
+        };
         let message = request.encode_to_vec().into();
         match node {
             Some(node) if step == Step::Read => Op::BrokerRead(node, message),
@@ -102,7 +111,12 @@ impl Attempt {
     /// Finds the running brokers. Returns the name of a partition without a leader, if there is one.
     pub(super) async fn describe(&mut self, io: &mut Io<'_>) -> Result<Option<String>, Error> {
         let described = response(None, io.run(self.request(None, Step::Describe, None)).await)?;
+        let first = self.brokers.first().copied();
         self.brokers = described.brokers.into_iter().map(NodeId).collect();
+        // Each broker that has pinned the image would log the run if it is killed, so the same one stays first.
+        if let Some(position) = self.brokers.iter().position(|node| Some(*node) == first) {
+            self.brokers.swap(0, position);
+        }
         Ok(described.leaderless)
     }
 
@@ -115,6 +129,25 @@ impl Attempt {
             results.push((node, response(Some(node), io.wait_until(ticket, Some(deadline)).await).map(|it| it.pins)));
         }
         results
+    }
+
+    /// Releases the pins, and reports the ending. If the broker that must log it does not respond, another one does.
+    pub(super) async fn release(&mut self, io: &mut Io<'_>, ending: Ending) {
+        self.ending = ending;
+        while !self.brokers.is_empty() {
+            let results = self.broadcast(io, Step::Release).await;
+            if results[0].1.is_ok() {
+                return;
+            }
+            self.brokers.clear();
+            for (node, result) in results {
+                if result.is_ok() {
+                    self.brokers.push(node);
+                }
+            }
+        }
+        let ticket = io.start(self.request(None, Step::Release, None));
+        _ = io.wait_until(ticket, Some(io.now() + RESPONSE_MAX)).await;
     }
 
     /// Makes the cut.

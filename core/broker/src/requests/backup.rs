@@ -6,12 +6,12 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use tidelog_protocol::security::AclOperation;
 
+use super::backup_audit::BackupAudit;
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::{Action, Caller, Cx, Kind, Outcome, Waiter, audit};
-use crate::backup_protocol::{Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step, Stored, run_name};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use crate::backup_protocol::{Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step, Stored};
 use crate::collections::VecMap;
 use crate::controller::command::{AllocateProducerIds, Command, RecordBackup};
 use crate::event::Event;
@@ -88,8 +88,6 @@ struct Pending {
 struct Run {
     attempt: u32,
     last_request: Instant,
-    /// Whether this broker's audit log has the run.
-    is_audited: bool,
 }
 
 /// The last request of each command, even of one without a lease. A prune deletes the work of those that are missing.
@@ -116,6 +114,7 @@ pub(super) struct Backups {
     requests: Table<Pending>,
     runs: VecMap<u64, Run>,
     alive: Alive,
+    audit: BackupAudit,
     /// The run that holds the proposals, and since when.
     hold: Option<(u64, Instant)>,
     next_hold: Instant,
@@ -177,26 +176,18 @@ impl Backups {
             };
             return cx.respond(&caller, response);
         };
+        if step == Step::Release {
+            self.audit.end(cx, &caller, &request);
+        }
         match self.begin(cx, key, &request, step) {
             Ok((stage, timeout)) => {
                 if step == Step::PinImage {
-                    self.audit(cx, &caller, request.run);
+                    self.audit.watch(request.run, &caller);
                 }
                 let pending = Pending { caller, run: request.run, stage, pins: Vec::new() };
                 self.requests.insert(key, pending, cx.now.mono + timeout);
             }
             Err(response) => respond(cx, &caller, &response),
-        }
-    }
-
-    /// Adds a run to the audit log when it pins the image. One broker does that, before the run can copy any record.
-    fn audit(&mut self, cx: &mut Cx<'_>, caller: &Caller, run: u64) {
-        if let Some(lease) = self.runs.get_mut(&run)
-            && !lease.is_audited
-        {
-            lease.is_audited = true;
-            let detail = format!("backup {}", run_name(run));
-            audit::changed(cx, caller, AclOperation::Read, audit::CLUSTER, &detail, ErrorCode::None.code());
         }
     }
 
@@ -211,7 +202,7 @@ impl Backups {
         let run = request.run;
         let now = cx.now.mono;
         self.alive.note(run, step, now);
-        if !matches!(step, Step::Describe | Step::Record) {
+        if !matches!(step, Step::Describe | Step::Record | Step::Release) {
             self.renew(cx, request, step).map_err(refusal)?;
         }
         if step == Step::Prepare && request.attempt == 1 {
@@ -270,8 +261,7 @@ impl Backups {
                 }
             }
         }
-        let is_audited = self.runs.get(&request.run).is_some_and(|run| run.is_audited);
-        self.runs.insert(request.run, Run { attempt: request.attempt, last_request: cx.now.mono, is_audited });
+        self.runs.insert(request.run, Run { attempt: request.attempt, last_request: cx.now.mono });
         Ok(())
     }
 
@@ -309,6 +299,7 @@ impl Backups {
         let silent = self.runs.iter().filter(|(_, run)| cx.now.mono.since(run.last_request) >= silence);
         for run in silent.map(|(run, _)| *run).collect::<Vec<_>>() {
             cx.out.event(Event::Note("a backup has stopped without finishing, so its files are released".to_owned()));
+            self.audit.abandon(cx, run);
             self.release(cx, run);
         }
     }

@@ -18,6 +18,7 @@ mod audit;
 mod authorize;
 mod auto_create;
 pub(crate) mod backup;
+mod backup_audit;
 pub(crate) mod connections;
 mod coordinator;
 mod delete_records;
