@@ -62,12 +62,20 @@ async fn get_with_retries(objects: &dyn ObjectStore, path: &Path, range: Range<u
     let started = Instant::now();
     loop {
         match get(objects, path, Some(range.clone())).await {
-            Err(error) if started.elapsed() < RETRY_MAX && may_pass(&error) => {
-                std::thread::sleep((started.elapsed() / 2).max(BACKOFF_MIN));
-            }
+            Err(error) if may_pass(&error) && wait_for_retry(started) => {}
             result => return result,
         }
     }
+}
+
+/// Pauses before a request for the rest of a download is repeated. Returns `false` if it has failed for too long.
+pub fn wait_for_retry(first_attempt: Instant) -> bool {
+    let elapsed = first_attempt.elapsed();
+    if elapsed >= RETRY_MAX {
+        return false;
+    }
+    std::thread::sleep((elapsed / 2).max(BACKOFF_MIN));
+    true
 }
 
 fn may_pass(error: &Error) -> bool {

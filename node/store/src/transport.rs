@@ -21,13 +21,13 @@ const ERROR_BYTES_MAX: u64 = 64 * 1024;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// An extension of a request whose sender can use the start of a body.
-#[derive(Clone, Copy)]
-pub(crate) struct Resumable;
+#[derive(Clone, Copy, Debug)]
+pub struct Resumable;
 
 /// An extension of the response to such a request, if it has only the start of its body.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("a download was interrupted, and cannot be continued: {0}")]
-pub(crate) struct Interrupted(String);
+pub struct Interrupted(String);
 
 /// An HTTP client for one store and its identity services.
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ impl Transport {
             let body = response.body_mut();
             // One byte more than the range is enough to notice a response that is too long, or ignores the range.
             let cut = if status.is_success() { range_bytes } else { Some(ERROR_BYTES_MAX) };
-            let is_within_limit = body.content_length().is_some_and(|len| len <= self.bytes_max);
+            let is_within_limit = body.content_length().is_none_or(|len| len <= self.bytes_max);
             let mut content = Vec::new();
             let read = match cut.filter(|cut| *cut < self.bytes_max) {
                 Some(cut) => {
@@ -67,7 +67,9 @@ impl Transport {
                 None => body.with_config().limit(self.bytes_max).reader().read_to_end(&mut content),
             };
             if let Err(error) = read {
-                let can_continue = is_resumable && status.is_success() && is_within_limit && !content.is_empty();
+                // A body without a length that is too long fails here too.
+                let is_partial = (1..self.bytes_max).contains(&(content.len() as u64));
+                let can_continue = is_resumable && status.is_success() && is_within_limit && is_partial;
                 if !can_continue {
                     return Err(error.into());
                 }

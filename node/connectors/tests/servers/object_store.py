@@ -88,6 +88,8 @@ class StandIn(ObjectStore):
         self.lock = threading.Lock()
         #: Sees each request first. It may block, or respond instead of the store.
         self.intercept: Callable[[Request], Response | None] = lambda _: None
+        #: The connection breaks after so many bytes of a response's body.
+        self.breaks_after: int | None = None
         serve = self.serve
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -129,7 +131,9 @@ class StandIn(ObjectStore):
         for name, value in {**headers, "Content-Length": str(len(body))}.items():
             handler.send_header(name, value)
         handler.end_headers()
-        handler.wfile.write(b"" if request.method == "HEAD" else body)
+        sent = body[:self.breaks_after]
+        handler.close_connection |= len(sent) < len(body)
+        handler.wfile.write(b"" if request.method == "HEAD" else sent)
 
     def respond(self, request: Request) -> Response:
         raise NotImplementedError

@@ -82,6 +82,27 @@ def test_replaced_object_is_read_again_and_a_longer_one_is_continued(lake):
     assert restored(lake, 3) == [b"1", b"2", b"3"]
 
 
+@on("hdfs")
+def test_interrupted_download_continues_unless_the_file_is_replaced(lake):
+    old, new = ([b"%d" % (start + n) for n in range(1000)] for start in (100_000_000, 200_000_000))
+    offsets = []
+
+    def intercept(request):
+        if request.query.get("op") != "OPEN" or "namenoderpcaddress" not in request.query:
+            return None
+        offsets.append(int(request.query["offset"]))
+        if len(offsets) == 2:
+            write(lake, {"a.json": b"\n".join(new)})
+        return (503, {}, b"") if len(offsets) == 5 else None
+
+    write(lake, {"a.json": b"\n".join(old)})
+    lake.store.intercept = intercept
+    lake.store.breaks_after = 4000
+    lake.source(ALL_OBJECTS)
+    assert restored(lake, 1000) == new
+    assert offsets[:7] == [0, 4000, 8000, 0, 4000, 4000, 8000]
+
+
 def test_offsets_of_release_0_2_0_resume_and_then_apply_only_to_their_content(lake, worker):
     other = Folder()
     other.write(f"{lake.directory}/a.json", b"7\n")

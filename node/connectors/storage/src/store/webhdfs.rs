@@ -4,13 +4,15 @@
 //! ever opened again for writing, so the lease of a killed task blocks nothing.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use tidelog_http::http::{Method, Request, Response};
 use tidelog_sdk::{Error, ErrorClass, Json, Result};
-use tidelog_store::transport::Transport;
+use tidelog_store::download::wait_for_retry;
+use tidelog_store::transport::{Interrupted, Resumable, Transport};
 
-use super::{Entry, NewObject, Store};
+use super::{Entry, NewObject, OBJECT_BYTES_MAX, Store};
 use crate::names;
 
 pub(crate) struct WebHdfs {
@@ -29,16 +31,26 @@ fn json(response: &Response<Bytes>) -> Json {
     serde_json::from_slice(response.body()).unwrap_or_default()
 }
 
+/// Parses a `FileStatus`.
+fn entry(status: &Json) -> Option<Entry> {
+    let size = (status["type"] != "DIRECTORY").then_some(status["length"].as_u64()?);
+    let version = format!("{}-{}-{}", status["fileId"], status["length"], status["modificationTime"]);
+    Some(Entry { name: status["pathSuffix"].as_str()?.to_owned(), size, version })
+}
+
 impl WebHdfs {
     /// Returns the absolute path of a name, encoded for a URL's path or query.
     fn path(&self, name: &str) -> String {
         names::url_path(&names::join(&self.root, name))
     }
 
-    /// Returns `None` if HDFS reports that the file does not exist.
+    /// Returns `None` if HDFS reports that the file does not exist. The response to a GET may be [`Interrupted`].
     fn send(&self, method: &Method, url: &str, body: &[u8]) -> Result<Option<Response<Bytes>>> {
         let request = Request::builder().method(method).uri(url).header("content-type", "application/octet-stream");
-        let request = request.body(body).map_err(Error::config)?;
+        let mut request = request.body(body).map_err(Error::config)?;
+        if *method == Method::GET {
+            request.extensions_mut().insert(Resumable);
+        }
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let response = self.transport.send(request, false).map_err(Error::retriable)?;
         let status = response.status().as_u16();
@@ -88,6 +100,20 @@ impl WebHdfs {
         self.call(method, name, operation)?.and_then(|it| json(&it)["boolean"].as_bool()).ok_or_else(unexpected)
     }
 
+    /// Sends an operation that reads metadata.
+    fn query(&self, name: &str, operation: &str) -> Result<Option<Json>> {
+        let Some(response) = self.call(&Method::GET, name, operation)? else { return Ok(None) };
+        match response.extensions().get::<Interrupted>() {
+            Some(cause) => Err(Error::retriable(cause)),
+            None => Ok(Some(json(&response))),
+        }
+    }
+
+    fn status(&self, name: &str) -> Result<Option<Entry>> {
+        let Some(response) = self.query(name, "GETFILESTATUS")? else { return Ok(None) };
+        entry(&response["FileStatus"]).map(Some).ok_or_else(unexpected)
+    }
+
     /// Follows the NameNode's redirect to a DataNode.
     fn follow(&self, method: &Method, redirect: &Response<Bytes>, body: &[u8]) -> Result<Option<Response<Bytes>>> {
         let location = redirect.headers().get("location").filter(|_| redirect.status() == 307);
@@ -123,16 +149,49 @@ impl WebHdfs {
         self.change(&Method::PUT, source, &format!("RENAME&destination={}", self.path(name)))
     }
 
-    fn open(&self, name: &str) -> Result<Option<Response<Bytes>>> {
-        match self.call(&Method::GET, name, "OPEN")? {
+    fn open(&self, name: &str, offset: usize) -> Result<Option<Response<Bytes>>> {
+        let operation = format!("OPEN&offset={offset}");
+        match self.call(&Method::GET, name, &operation)? {
             Some(redirect) if redirect.status() == 307 => match self.follow(&Method::GET, &redirect, &[])? {
-                None if self.call(&Method::GET, name, "OPEN")?.is_some() => {
+                None if self.call(&Method::GET, name, &operation)?.is_some() => {
                     Err(Error::retriable("the NameNode has the file, but a DataNode cannot find it"))
                 }
                 response => Ok(response),
             },
             // HttpFS sends the content itself.
             response => Ok(response),
+        }
+    }
+
+    /// Downloads a file, and continues after an interruption with a request for the rest.
+    fn download(&self, name: &str) -> Result<Option<Bytes>> {
+        // A download has no ETag, so only the status before and after it shows that its pieces are of one file.
+        let Some(before) = self.status(name)? else { return Ok(None) };
+        let Some(mut first) = self.open(name, 0)? else { return Ok(None) };
+        let Some(cause) = first.extensions_mut().remove::<Interrupted>() else { return Ok(Some(first.into_body())) };
+        let Some(size @ ..=OBJECT_BYTES_MAX) = before.size else { return Err(Error::retriable(cause)) };
+        let mut content = Vec::from(first.into_body());
+        while (content.len() as u64) < size {
+            match with_retries(|| self.open(name, content.len()))? {
+                Some(rest) if !rest.body().is_empty() => content.extend_from_slice(rest.body()),
+                _ => break,
+            }
+        }
+        let after = with_retries(|| self.status(name))?;
+        if content.len() as u64 != size || after.is_none_or(|after| after.version != before.version) {
+            return Err(Error::retriable("the file has changed during its download"));
+        }
+        Ok(Some(content.into()))
+    }
+}
+
+/// Repeats a request of an interrupted download, because a failure would discard all that has arrived.
+fn with_retries<T>(request: impl Fn() -> Result<T>) -> Result<T> {
+    let started = Instant::now();
+    loop {
+        match request() {
+            Err(error) if error.class() == ErrorClass::Retriable && wait_for_retry(started) => {}
+            result => return result,
         }
     }
 }
@@ -155,19 +214,12 @@ impl Store for WebHdfs {
     }
 
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
-        Ok(self.open(name).map_err(context("read", name))?.map(Response::into_body))
+        self.download(name).map_err(context("read", name))
     }
 
     fn entries(&self, directory: &str) -> Result<Vec<Entry>> {
-        let entry = |status: &Json| {
-            let size = (status["type"] != "DIRECTORY").then_some(status["length"].as_u64()?);
-            let version = format!("{}-{}-{}", status["fileId"], status["length"], status["modificationTime"]);
-            Some(Entry { name: status["pathSuffix"].as_str()?.to_owned(), size, version })
-        };
-        let entries =
-            |it: Response<Bytes>| json(&it)["FileStatuses"]["FileStatus"].as_array()?.iter().map(entry).collect();
-        let response = self.call(&Method::GET, directory, "LISTSTATUS");
-        response
+        let entries = |it: Json| it["FileStatuses"]["FileStatus"].as_array()?.iter().map(entry).collect();
+        self.query(directory, "LISTSTATUS")
             .and_then(|it| it.map_or(Some(Vec::new()), entries).ok_or_else(unexpected))
             .map_err(context("list", directory))
     }
