@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -170,6 +171,47 @@ def check_backup_of_tiered_topics() -> None:
         "rsm.config.storage.s3.bucket.name=cold",
     ]
     assert "--keep=30d" in pod["containers"][0]["args"]
+
+
+def run_restore_pod(release: str, node: int, argument: str) -> str:
+    """Creates a claim and a pod with the manual's shell function, runs the pod, and returns its output."""
+    manual = (ROOT / "docs/operate/install.md").read_text()
+    [function] = re.findall(r"^   restore\(\) \{$.*?^   \}$", manual, re.MULTILINE | re.DOTALL)
+    script = textwrap.dedent(function).replace("data-tidelog-", f"data-{release}-")
+    run("sh", "-c", f"{script}\nrestore {node} {argument}")
+    pod = get("pod", f"restore-{node}")
+    spec = pod["spec"]
+    [step] = spec["containers"]
+    data, backups = spec["volumes"][:2]
+    claim = volume(data["persistentVolumeClaim"]["claimName"], spec["securityContext"]["fsGroup"])
+    directories = {data["name"]: claim, backups["name"]: directory_of(pod, backups)}
+    # Kubernetes adds a mount for the token of the ServiceAccount.
+    mounts = {mount["mountPath"]: directories[mount["name"]] for mount in step["volumeMounts"][:2]}
+    user = "{runAsUser}:{runAsGroup}".format(**spec["securityContext"])
+    return run(*Container(step["name"], "", {}, mounts, [], step["args"], user).command())
+
+
+def check_restore() -> None:
+    store = volume("restore-store", 1000)
+    flag = f"--bootstrap-server=lost.{DOMAIN}:9092"
+    with started(install("lost", 3)):
+        write_records(3, flag)
+        create = Container("create", "", {}, {"/store": store}, [], ["backup", "create", "--store=/store", flag])
+        backup = json.loads(run(*create.command(), "--json"))["backup"]
+    settings = f"--from-literal=properties=rsm.config.storage.root={store}"
+    run("kubectl", "create", "secret", "generic", "tidelog-backups", settings)
+    [token] = re.findall(r"--token (\S+)", run_restore_pod("restored", 1, backup))
+    for node in (2, 3):
+        run_restore_pod("restored", node, f"--token={token}")
+    claims = get("pvc", "data-restored-1", "data-restored-2", "data-restored-3")["items"]
+    with started(install("restored", 3, founders=3)):
+        flag = f"--bootstrap-server=restored.{DOMAIN}:9092"
+        read_records(3, flag)
+        run("tidelog", "backup", "resume", flag)
+    for node, claim in enumerate(claims, 1):
+        assert {"claimName": claim["metadata"]["name"]} in [
+            source.get("persistentVolumeClaim") for source in get("pod", f"restored-{node}")["spec"]["volumes"]
+        ]
 
 
 def check_invalid_values() -> None:
@@ -462,5 +504,6 @@ if __name__ == "__main__":
         check_backup_of_tiered_topics()
         check_external_listener()
         check_plaintext()
+        check_restore()
         check_sasl()
         check_client_certificates()
