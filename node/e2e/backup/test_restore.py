@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import shutil
 from pathlib import Path
 from typing import Any
@@ -169,21 +170,28 @@ def test_transactions_of_a_lost_coordinator_are_aborted(store: Path) -> None:
 
 def test_excluded_topics_continue_after_the_offsets_of_their_groups(store: Path) -> None:
     with Broker(settings=SMALL) as original:
-        for topic in ("events", "logs", "traces"):
+        for topic in ("events", "logs", "spans", "traces"):
             original.create_topic(topic)
             original.produce(topic, [f"{topic}-record-{n}" for n in range(10)])
-        commit(Observer(original.address), "readers", "traces", 7)
-        create(store, original.address, "--exclude=traces")
-    assert backup("verify", store)[0]["excluded"] == ["traces"]
+        observer = Observer(original.address)
+        commit(observer, "readers", "traces", 7)
+        # The first offset of this group is still pending.
+        producer = transactional(observer, "copier")
+        producer.begin_transaction()
+        with contextlib.closing(observer.consumer(COMMITTED, "copiers")) as consumer:
+            group = consumer.consumer_group_metadata()
+            producer.send_offsets_to_transaction([TopicPartition("spans", 0, 5)], group, TIMEOUT)
+        create(store, original.address, "--exclude=spans", "--exclude=traces")
+    assert backup("verify", store)[0]["excluded"] == ["spans", "traces"]
     damage(store, b"logs-record-3")
 
     node = Broker(settings=SMALL)
     assert "offsets 0 to 9 of logs-0" in refusal("backup", "restore", "--store", store, *target(node))
     [restored] = backup("restore", store, *target(node), "--exclude=l.gs")
-    assert (restored["missing"], restored["excluded"]) == ([], ["logs", "traces"])
+    assert (restored["missing"], restored["excluded"]) == ([], ["logs", "spans", "traces"])
     with node:
         assert len(records(node, "events", 10)) == 10
-        for topic, offset in [("logs", 10), ("traces", 7)]:
+        for topic, offset in [("logs", 10), ("spans", 5), ("traces", 7)]:
             node.produce(topic, ["new"])
             assert [it.offset() for it in node.consume(topic, 1)] == [offset]
         node.assert_healthy()
@@ -225,3 +233,19 @@ def test_repeated_restore_writes_new_files_without_downloading_them_again(store:
     with restore(store, node):
         assert not old.samefile(segment)
         assert records(node, "events", 1000) == expected
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="the refusal applies only to root")
+def test_root_restores_to_the_directory_of_another_user_only_if_it_grants_a_group(store: Path) -> None:
+    with Broker() as original:
+        create(store, original.address)
+    node = Broker()
+    data = node.directory / "data"
+    data.mkdir(mode=0o700)
+    os.chown(data, 4321, 4321)
+    assert "sudo -u '#4321'" in refusal("backup", "restore", "--store", store, *target(node))
+    assert not list(data.iterdir())
+
+    data.chmod(0o2770)
+    restore(store, node)
+    assert {(it.stat().st_gid, it.stat().st_mode & 0o060) for it in data.iterdir()} == {(4321, 0o060)}

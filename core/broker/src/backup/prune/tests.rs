@@ -6,8 +6,9 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::*;
-use crate::backup::format::{Extent, File, Manifest, Numbered, Omitted, Summary};
+use crate::backup::format::{Extent, File, Kind, Manifest, Numbered, Omitted, Summary};
 use crate::backup::host::{Done, Next, Op, Output, Progress};
+use crate::backup::packer::Packer;
 use crate::backup_protocol::Pin;
 use crate::object_store::StoreCommand;
 use crate::time::{Instant, Now};
@@ -42,6 +43,13 @@ impl Host for Store {
     }
 
     fn report(&mut self, _: Progress<'_>) {}
+}
+
+fn finish<T>(command: impl Future<Output = Result<T, Error>>) -> T {
+    match std::pin::pin!(command).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result.unwrap(),
+        Poll::Pending => panic!("the store responds at once"),
+    }
 }
 
 /// Returns the id of the run that began on this day.
@@ -95,23 +103,22 @@ impl Store {
         self.execute(put).unwrap();
     }
 
-    /// Returns a store with a backup of each day, which uses only its own chunk.
+    /// Returns a store with a backup of each day, in this order, which uses only its own chunk.
     fn with_backups(days: &[i64]) -> Self {
         let mut store = Self::default();
+        let mut previous = i64::MIN;
         for &day in days {
-            store.write(day, run(day).manifest(), &summary(day), &using(&[day]));
+            let mut summary = summary(day);
+            summary.follow(previous);
+            previous = summary.order();
+            store.write(day, run(day).manifest(), &summary, &using(&[day]));
         }
         store
     }
 
     /// Keeps the backups from day 90 on.
     fn prune(&mut self, named: &[i64]) -> Pruned {
-        let named = runs(named);
-        let command = prune(self, Some(Duration::from_millis(10 * DAY_MS as u64)), &named);
-        match std::pin::pin!(command).poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(pruned) => pruned.unwrap(),
-            Poll::Pending => panic!("the store responds at once"),
-        }
+        finish(prune(self, Some(Duration::from_millis(10 * DAY_MS as u64)), &runs(named)))
     }
 
     fn days_with_chunks(&self) -> Vec<i64> {
@@ -197,6 +204,38 @@ fn last_backup_with_a_missing_partition_stays_unless_its_topic_is_excluded() {
 }
 
 #[test]
+fn last_backup_of_a_lost_segment_stays_while_its_partition_is_offline() {
+    let segment = File { group: 1, kind: Kind::Segment.into(), ..File::default() };
+    let mut store = Store::default();
+    for day in [1, 2] {
+        let mut list = using(&[day]);
+        list.files[0].kind = segment.kind;
+        store.write(day, run(day).manifest(), &summary(day), &list);
+    }
+    store.write(3, run(3).manifest(), &summary(3), &Manifest { lost: vec![segment], ..using(&[3]) });
+    for day in [98, 99] {
+        let list = Manifest { omitted: vec![Omitted { group: 1, is_excluded: false }], ..Manifest::default() };
+        store.write(day, run(day).manifest(), &summary(day), &list);
+    }
+    assert_eq!(store.prune(&[]).deleted, runs(&[1]));
+}
+
+#[test]
+fn new_run_inherits_nothing_from_a_deleted_run_that_still_stores_markers() {
+    for (named, inherited) in [(None::<i64>, 1), (Some(99), 0)] {
+        let mut store = Store::default();
+        store.write(99, marker(99), &summary(99), &using(&[]));
+        store.prune(named.as_slice());
+        let list = using(&[99]);
+        store.write(99, Numbered(run(99), 1).under(RUNS), &summary(99), &list);
+
+        let mut packer = Packer::new(run(TODAY), summary(TODAY).cluster(), 1_024, Instant::default());
+        finish(packer.open(&mut Io::new(&mut store), false, None));
+        assert_eq!(packer.reusable.candidates(&list.files[0]).count(), inherited);
+    }
+}
+
+#[test]
 fn run_has_failed_once_a_backup_of_its_cluster_found_it_ended_or_after_long_silence() {
     let mut store = Store::default();
     let other_cluster = |day| Summary { cluster: vec![2; 16].into(), ..summary(day) };
@@ -210,4 +249,28 @@ fn run_has_failed_once_a_backup_of_its_cluster_found_it_ended_or_after_long_sile
     let pruned = store.prune(&[]);
     assert_eq!((pruned.failed, pruned.unfinished), (runs(&[1, 96]), runs(&[2, 95, 97])));
     assert_eq!(store.days_with_chunks(), [2, 95, 97, 99]);
+}
+
+#[test]
+fn backup_from_the_future_expires_with_the_next_one() {
+    let mut store = Store::with_backups(&[1, 500, 50, 400, 98, 99]);
+    assert_eq!(store.prune(&[]).deleted, runs(&[1, 50, 500]));
+    assert_eq!(finish(crate::backup::list(&mut store)).latest(), Ok(run(99)));
+}
+
+#[test]
+fn backup_whose_clock_was_behind_neither_expires_early_nor_displaces_another() {
+    let mut store = Store::with_backups(&[1, 95, 2, 96, 3]);
+    assert_eq!(store.prune(&[]).deleted, runs(&[1]));
+    assert_eq!(finish(crate::backup::list(&mut store)).latest(), Ok(run(3)));
+}
+
+#[test]
+fn failed_run_from_the_future_ends_no_run_of_the_present() {
+    let mut store = Store::default();
+    store.write(400, marker(400), &summary(400), &using(&[]));
+    store.write(401, run(401).manifest(), &Summary { ended_run: run(400).0, ..summary(401) }, &using(&[401]));
+    store.write(99, marker(99), &summary(99), &using(&[]));
+    let pruned = store.prune(&[]);
+    assert_eq!((pruned.failed, pruned.unfinished), (runs(&[400]), runs(&[99])));
 }
