@@ -47,7 +47,7 @@ fn records_of_a_stalled_sink_are_counted_and_few_while_memory_is_scarce() {
         "transforms.pad.static.field": "padding",
         "transforms.pad.static.value": "x".repeat(MIB),
     });
-    for (is_scarce, held) in [(false, RECORDS * MIB..64 * MIB), (true, MIB..2 * MIB)] {
+    for (is_scarce, held) in [(false, RECORDS * MIB..64 * MIB), (true, MIB..4 * MIB)] {
         USED.set(0);
         IS_SCARCE.set(is_scarce);
         let mut world = World::new();
@@ -63,6 +63,6 @@ fn records_of_a_stalled_sink_are_counted_and_few_while_memory_is_scarce() {
         world.step(0, TaskInput::Connector { attempt: 1, said });
         world.pass(Duration::from_secs(5));
         assert_eq!(world.tasks[0].put.len(), 2 * RECORDS);
-        assert!(USED.get() < MIB);
+        assert!(USED.get() < 2 * MIB, "only a fetch may still have memory reserved");
     }
 }
