@@ -1,7 +1,7 @@
 //! The memory of the caches of all queries and stores. It counts in the clients' share of the budget, and takes half
-//! of that at most, so that fetches still have room.
+//! of that at most, so that memory remains for fetches.
 //!
-//! A cache may use half of what the others leave. Those that keep asking for their limit thus approach equal sizes, and
+//! A cache may use half of what the others leave. Those that keep checking their limit thus approach equal sizes, and
 //! some memory always remains for a new one.
 
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -32,7 +32,7 @@ pub(crate) struct Pending {
 }
 
 pub(crate) enum Message {
-    /// With its place in the queue.
+    /// The permit counts towards [`QUEUED_CALLS_MAX`] until the driver has taken the request.
     Request(u64, Call, Box<Pending>, OwnedSemaphorePermit),
     Input(Input),
 }

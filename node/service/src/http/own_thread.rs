@@ -15,8 +15,8 @@ use crate::net::Acceptor;
 pub const STACK_BYTES: usize = 32 * 1024 * 1024;
 
 impl HttpServer {
-    /// Serves a non-blocking listener until the future is dropped, which also closes its connections. `name` is its name
-    /// in the log. With `has_http2`, it also serves clients of HTTP/2, and the port must have no probes.
+    /// Serves a non-blocking listener until the future is dropped, which also closes its connections. `name` is its
+    /// name in the log. With `has_http2`, it also serves clients of HTTP/2, and the port must have no probes.
     ///
     /// The thread is a blocking thread of the caller's runtime, and has the stack size of those.
     ///
