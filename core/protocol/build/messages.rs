@@ -81,7 +81,10 @@ fn write_fn(out: &mut String, item: &Struct, served: Versions) {
     for field in item.fields.iter().filter(|field| field.tag.is_none()) {
         let value = format!("self.{}", field.name);
         match (condition(field.present, served), field.sometimes_null(served)) {
-            (None, None) if field.has_option("streamed") => line!(out, "        w.put_streamed(&{value});"),
+            (None, None) if field.has_option("streamed") => {
+                let put = if field.has_option("shared") { "put_shared" } else { "put_streamed" };
+                line!(out, "        w.{put}(&{value});");
+            }
             (None, None) => line!(out, "        w.put(&{value});"),
             (None, Some(null)) => line!(out, "        w.put_nullable({null}, &{value});"),
             (Some(present), null) => {

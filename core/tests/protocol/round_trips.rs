@@ -208,6 +208,21 @@ fn long_listing_is_streamed_in_pieces_of_bounded_size() {
 }
 
 #[test]
+fn metadata_responses_share_the_bytes_of_their_topics_until_those_change() {
+    let encode = |topics: Shared<Vec<MetadataResponseTopic>>, version| {
+        Response::to(&header(ApiKey::Metadata, version), MetadataResponse { topics, ..Default::default() }).encode()
+    };
+    let unshared = |count, version| encode(vec![Default::default(); count].into(), version).concat();
+    let mut topics = Shared::new(vec![MetadataResponseTopic::default(); 3]);
+    let [first, second] = [encode(topics.clone(), 12), encode(topics.clone(), 12)];
+    assert_eq!(first[1].as_ptr(), second[1].as_ptr());
+    assert_eq!(first.concat(), unshared(3, 12));
+    assert_eq!(encode(topics.clone(), 4).concat(), unshared(3, 4));
+    topics.pop();
+    assert_eq!(encode(topics, 12).concat(), unshared(2, 12));
+}
+
+#[test]
 fn listing_beyond_the_length_of_a_frame_fails_before_its_first_byte() {
     let mut stream = ResponseStream::new(description_of_equal_topics(4_096, 1 << 19), 1 << 20);
     let error = loop {

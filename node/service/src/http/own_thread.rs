@@ -36,8 +36,12 @@ impl HttpServer {
                 let _context = runtime.enter();
                 TcpListener::from_std(listener)?
             };
-            runtime.spawn(self.accept(Acceptor::new(listener, name), has_http2));
-            let _ = runtime.block_on(dropped);
+            runtime.block_on(async {
+                tokio::select! {
+                    () = self.accept(Acceptor::new(listener, name), has_http2) => {}
+                    _ = dropped => {}
+                }
+            });
             Ok(())
         })
         .await

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::Wire;
+use super::{Shared, Wire};
 
 /// Writes one message. Small fields are copied into the writer's buffers, and records remain shared slices.
 pub struct Writer {
@@ -84,6 +84,19 @@ impl Writer {
                 return;
             }
             self.put(item);
+        }
+    }
+
+    /// Like [`Self::put_streamed`]. Responses that share the list also share its bytes, and need only one piece.
+    pub(in crate::kafka) fn put_shared<T: Wire>(&mut self, items: &Shared<Vec<T>>) {
+        let mut writer = Self::new(self.version, self.flexible);
+        let encoded = items.encoded(self.version, || {
+            writer.put(items);
+            writer.into_bytes()
+        });
+        match encoded {
+            Some(bytes) => self.slice(bytes),
+            None => self.put_streamed(items),
         }
     }
 
