@@ -1,7 +1,7 @@
 //! Decides which backups expire.
 //!
 //! Whatever their age, each cluster keeps its backups down to the newest intact one. For each partition or segment that
-//! this one misses, it also keeps the newest backup that has it.
+//! this one misses, it also keeps the newest backup that has it, unless the newest of all excludes its topic too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ pub(super) async fn expired_backups(
     }
     let mut expired = Vec::new();
     for history in clusters.values().filter(|history| history.backups.len() > history.recent.max(1)) {
-        expired.extend(history.expired(io, problems).await?);
+        expired.extend(history.expired(io, catalog, problems).await?);
     }
     for (id, error) in &catalog.unreadable {
         // A manifest that is archived or of a newer format may be the only backup of a cluster. A damaged one is none.
@@ -62,18 +62,27 @@ pub(super) async fn expired_backups(
 }
 
 impl History {
-    async fn expired(&self, io: &mut Io<'_>, problems: &mut Problems) -> Result<Vec<BackupId>, Error> {
+    async fn expired(
+        &self,
+        io: &mut Io<'_>,
+        catalog: &Catalog,
+        problems: &mut Problems,
+    ) -> Result<Vec<BackupId>, Error> {
         let mut faults = Faults { chunks: Chunks::list(io).await?, noted: damage::list(io).await? };
+        // An unreadable manifest may be the newest, and is not known to exclude anything.
+        let has_later = catalog.unreadable.iter().any(|(id, _)| id.started() >= self.backups[0].started());
+        let mut excluded = has_later.then(BTreeSet::new);
         let mut backups = self.backups.iter().copied().enumerate();
         let mut missing = loop {
             let Some((nth, id)) = backups.next() else { return Ok(Vec::new()) };
             let is_last_to_remain = nth + 1 >= self.recent;
-            match check(io, &mut faults, id, is_last_to_remain).await {
+            match check(io, &mut faults, &mut excluded, id, is_last_to_remain).await {
                 Ok(Some(missing)) => break missing,
                 // Another prune has deleted it.
                 Ok(None) => {}
                 Err(error @ Error::Io(_)) => return Err(error),
                 Err(error) => {
+                    excluded.get_or_insert_default();
                     let advice = format!("take a new backup, or add --delete {id}");
                     problems.insert(
                         id,
@@ -115,15 +124,20 @@ fn segment_of(file: &File) -> Option<Part> {
 }
 
 /// Fails unless a backup is intact, and returns what it misses. With `reads_data`, it reads all chunks.
+///
+/// `excluded` has the Raft groups that the newest backup excludes. If it is `None`, this backup is the newest.
 async fn check(
     io: &mut Io<'_>,
     faults: &mut Faults,
+    excluded: &mut Option<BTreeSet<u64>>,
     id: BackupId,
     reads_data: bool,
 ) -> Result<Option<BTreeSet<Part>>, Error> {
     let Some((_, Manifest { files, omitted, lost, .. })) = catalog::load(io, &id.manifest()).await? else {
         return Ok(None);
     };
+    let excluded =
+        excluded.get_or_insert_with(|| omitted.iter().filter(|it| it.is_excluded).map(|it| it.group).collect());
     if let Some(chunk) = files.iter().find_map(|file| faults.of(file)) {
         return Err(Error::Damaged(format!("backup {id} needs {}, which is missing or damaged", chunk.under(CHUNKS))));
     }
@@ -134,7 +148,8 @@ async fn check(
         return Err(Error::Damaged(problem.to_string()));
     }
     // A topic that is excluded from every backup must not keep the last one with its records forever.
-    let partitions = omitted.iter().filter(|it| !it.is_excluded).map(|it| (it.group, None));
+    let partitions =
+        omitted.iter().filter(|it| !it.is_excluded || !excluded.contains(&it.group)).map(|it| (it.group, None));
     Ok(Some(partitions.chain(lost.iter().filter_map(segment_of)).collect()))
 }
 

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::*;
-use crate::backup::format::{Extent, File, Kind, Manifest, Numbered, Omitted, Summary};
+use crate::backup::format::{Extent, File, HEAD_BYTES, Kind, Manifest, Numbered, Omitted, Summary};
 use crate::backup::host::{Done, Next, Op, Output, Progress};
 use crate::backup::packer::Packer;
 use crate::backup_protocol::Pin;
@@ -200,6 +200,24 @@ fn last_backup_with_a_missing_partition_stays_unless_its_topic_is_excluded() {
             store.write(day, run(day).manifest(), &summary(day), &list);
         }
         assert_eq!(store.prune(&[]).deleted, runs(deleted));
+    }
+}
+
+#[test]
+fn exclusion_releases_the_last_backup_of_a_topic_only_if_the_newest_repeats_it() {
+    // The newest backup is damaged. Its manifest is whole, is cut after its head, or is empty.
+    for (excluded, kept_bytes, deleted) in
+        [(2, usize::MAX, &[1][..]), (1, usize::MAX, &[1, 2]), (1, HEAD_BYTES, &[1]), (1, 0, &[1])]
+    {
+        let mut store = Store::with_backups(&[1, 2]);
+        for (group, day) in [(1, 97), (1, 98), (excluded, 99)] {
+            let list =
+                Manifest { pins: Vec::new(), omitted: vec![Omitted { group, is_excluded: true }], ..using(&[day]) };
+            store.write(day, run(day).manifest(), &summary(day), &list);
+        }
+        store.objects.insert(chunk(99).under(DAMAGED), Bytes::new());
+        store.objects.get_mut(&run(99).manifest()).unwrap().truncate(kept_bytes);
+        assert_eq!(store.prune(&[]).deleted, runs(deleted), "{excluded} {kept_bytes}");
     }
 }
 

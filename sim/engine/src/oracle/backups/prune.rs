@@ -21,7 +21,7 @@ pub(super) fn check(case: Case<'_>, pruning: &Pruning, findings: &mut Findings) 
     }
     let mut cutoffs = ended.walls.map(|wall| Timestamp(wall.0.saturating_sub_unsigned(pruning.keep.as_millis())));
     cutoffs.sort();
-    check_kept(case, pruning.named, cutoffs[1])?;
+    check_kept(case, pruning.named, cutoffs)?;
     let pruned = match &pruning.result {
         Ok(pruned) => pruned,
         Err(error) if !ended.observed.has_store_error && ended.before.names(MANIFESTS).next().is_some() => {
@@ -45,7 +45,7 @@ fn is_same_cluster(a: &Stored, b: &Stored) -> bool {
 }
 
 /// Checks that a backup has expired only if it is old, and if those that remain can take its place.
-fn check_kept(case: Case<'_>, named: Option<BackupId>, cutoff: Timestamp) -> Result<(), Violation> {
+fn check_kept(case: Case<'_>, named: Option<BackupId>, cutoffs: [Timestamp; 2]) -> Result<(), Violation> {
     let Ended { before, store, .. } = case.ended;
     for deleted in case.catalog.all_listed(before) {
         let id = deleted.backup.id;
@@ -56,7 +56,7 @@ fn check_kept(case: Case<'_>, named: Option<BackupId>, cutoff: Timestamp) -> Res
             |reason: &str| Err(Violation::new("backup-pruned-early", format!("backup {id} is deleted, {reason}")));
         // Only its id shows the age of a damaged manifest.
         let is_dated = !deleted.has_harmed_manifest(before);
-        if (if is_dated { Timestamp(deleted.backup.summary.time_ms) } else { id.started() }) >= cutoff {
+        if (if is_dated { Timestamp(deleted.backup.summary.time_ms) } else { id.started() }) >= cutoffs[1] {
             return early("although it is recent");
         }
         if !deleted.is_intact(before) {
@@ -74,6 +74,21 @@ fn check_kept(case: Case<'_>, named: Option<BackupId>, cutoff: Timestamp) -> Res
             let is_needed = loss.kind == LossKind::Omitted && latest.is_intact(store) && deleted.has_group(loss.group);
             if is_needed && !kept.iter().any(|it| it.has_group(loss.group)) {
                 return early(&format!("although no other has {}-{}", loss.topic, loss.partition));
+            }
+        }
+        // An old backup that stands in for a damaged one does not decide which topics are excluded.
+        if let [others @ .., intact, _] = &kept[..]
+            && intact.is_intact(store)
+            && intact.backup.summary.time_ms < cutoffs[0].0
+            && !latest.is_intact(before)
+            && !latest.has_harmed_manifest(store)
+        {
+            for loss in intact.backup.omissions() {
+                let is_needed =
+                    loss.kind == LossKind::Excluded && latest.has_group(loss.group) && deleted.has_group(loss.group);
+                if is_needed && !others.iter().any(|it| it.has_group(loss.group)) {
+                    return early(&format!("although only a damaged one has {}-{}", loss.topic, loss.partition));
+                }
             }
         }
     }
