@@ -95,6 +95,26 @@ def test_all_nodes_lose_only_the_records_that_the_first_could_not_read(store: Pa
         cluster.assert_healthy()
 
 
+def test_damage_is_listed_and_each_loss_has_its_own_line(store: Path) -> None:
+    with Broker() as original:
+        create(store, original.address)
+        for topic in ("logs", "spans"):
+            original.create_topic(topic)
+            original.produce(topic, ["doomed-record"])
+        create(store, original.address)
+    damage(store, b"doomed-record")
+    refusal("backup", "verify", "--store", store)
+    assert [it["state"] for it in backup("list", store)] == ["complete", "damaged"]
+
+    node = Broker()
+    command = ["backup", "restore", "--store", store, *target(node)]
+    heading, logs, spans, advice = refusal(*command).splitlines()[-4:]
+    assert heading.endswith("would lack:") and "Add --allow-partial" in advice
+    assert "offsets 0 to 0 of logs-0" in logs and "offsets 0 to 0 of spans-0" in spans
+    restore(store, node, "--allow-partial")
+    assert "is already restored" in refusal(*command)
+
+
 def test_lost_markers_and_indexes_expose_no_aborted_record(store: Path) -> None:
     def fill_segment(name: str) -> None:
         original.produce_records("ledger", [{"value": name.ljust(700_000), "partition": 0}])

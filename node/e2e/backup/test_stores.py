@@ -79,15 +79,20 @@ def test_cluster_refuses_its_store_after_that_has_become_missing_or_empty(tmp_pa
         node.assert_healthy()
 
 
-def test_restored_cluster_needs_no_consent_for_the_store_of_the_original_or_an_empty_one(tmp_path: Path) -> None:
+def test_restored_cluster_remembers_the_stores_of_the_original(tmp_path: Path) -> None:
     store, lost = tmp_path / "store", tmp_path / "lost"
     with Broker() as original:
         create(lost, original.address)
         create(store, original.address)
     shutil.rmtree(lost)
     with restore(store, Broker()) as node:
+        # The original recorded `store` only after the instant of its backup.
+        mounted = store.rename(tmp_path / "mounted")
+        for empty in (store, lost):
+            assert "check its mount" in refusal("backup", "create", "--store", empty, "-b", node.address)
+        mounted.rename(store)
         create(store, node.address)
-        create(lost, node.address)
+        create(tmp_path / "new", node.address)
 
 
 def test_prune_removes_a_killed_backup_and_spares_a_running_one(tmp_path: Path) -> None:

@@ -211,6 +211,11 @@ impl RestoringDir {
         }
     }
 
+    /// Returns whether a restore has written the whole directory.
+    pub fn is_finished(path: &Path) -> bool {
+        path.join(RESTORE).exists() && is_formatted(path)
+    }
+
     /// Creates and locks the directory. `earlier` is what [`Self::interrupted`] has returned.
     ///
     /// # Errors

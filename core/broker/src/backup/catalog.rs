@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Error;
 use super::format::{BackupId, CHUNKS, File, HEAD_BYTES, MANIFESTS, Manifest, Numbered, RUNS, Summary};
 use super::host::{Failure, Host, Io, Op, Reads};
+use super::{Error, damage};
 use crate::object_store::StoreCommand;
 
 /// The content of a store.
@@ -51,6 +51,33 @@ impl Catalog {
         Ok(catalog)
     }
 
+    /// Returns the backups that use a chunk with a note of damage. Without such a note, it reads no manifest.
+    ///
+    /// # Errors
+    /// If a request to the store fails.
+    pub async fn find_damaged(&self, host: &mut dyn Host) -> Result<Vec<BackupId>, Error> {
+        let io = &mut Io::new(host);
+        let noted = damage::list(io).await?;
+        let mut damaged = Vec::new();
+        if noted.is_empty() {
+            return Ok(damaged);
+        }
+        for (id, _) in &self.backups {
+            let is_damaged = match load(io, &id.manifest()).await {
+                Ok(Some((_, manifest))) => {
+                    manifest.files.iter().flat_map(|file| &file.extents).any(|it| noted.contains(&it.chunk()))
+                }
+                Ok(None) => false,
+                Err(error @ Error::Io(_)) => return Err(error),
+                Err(error) => matches!(error, Error::Damaged(_)),
+            };
+            if is_damaged {
+                damaged.push(*id);
+            }
+        }
+        Ok(damaged)
+    }
+
     /// Returns the ids of all manifests, whether or not they can be read.
     pub(super) fn complete(&self) -> impl Iterator<Item = BackupId> {
         self.backups.iter().map(|(id, _)| *id).chain(self.unreadable.iter().map(|(id, _)| *id))
@@ -64,10 +91,11 @@ impl Catalog {
         // An older backup must not silently take the place of the latest. Ids of the same second have no order.
         let earliest = latest.iter().map(|(id, _)| id.started()).min();
         for (_, error) in self.unreadable.iter().filter(|(id, _)| Some(id.started()) >= earliest) {
-            all.push(Err(Error::Refused(format!("{error}; name another backup to use that"))));
+            let hint = "it may be the latest backup, so pass the id of another one from `tidelog backup list`";
+            all.push(Err(Error::Refused(format!("{error}; {hint}"))));
         }
         if all.is_empty() {
-            all.push(Err(Error::Refused("the store has no complete backup: check --store".to_owned())));
+            all.push(Err(Error::Refused("the store has no complete backup: check --store and its mount".to_owned())));
         }
         all
     }

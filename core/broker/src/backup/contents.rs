@@ -37,6 +37,8 @@ pub struct Backup {
     /// The partitions without a pin, and whether each was excluded.
     pub(super) omitted: BTreeMap<RaftGroupId, bool>,
     pub(super) chunks: Chunks,
+    /// The location that it was written to, if the manifest has that.
+    pub(super) store: String,
     /// The controller's state blob, and the damage that was corrected in it.
     pub(super) controller: Bytes,
     pub(super) corrected: BadExtents,
@@ -126,6 +128,7 @@ impl Backup {
             files: manifest.files.into_iter().chain(manifest.lost).map(|file| (file.key(), file)).collect(),
             omitted: manifest.omitted.iter().map(|it| (RaftGroupId(it.group), it.is_excluded)).collect(),
             chunks: Chunks::list(io).await?,
+            store: manifest.store,
             controller: Bytes::new(),
             corrected: BadExtents::default(),
         };

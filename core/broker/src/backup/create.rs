@@ -17,6 +17,7 @@ use super::retries::{Retries, Setback};
 use crate::backup_protocol::Ending;
 use crate::controller::responses::is_internal;
 use crate::id::{RaftGroupId, TopicId};
+use crate::level::FeatureLevel;
 use crate::time::Duration;
 
 /// The arguments of [`create`].
@@ -239,8 +240,10 @@ impl Run<'_> {
         summary.partitions = (cut.image.partitions() - omitted.len()) as u64;
         summary.bytes = files.iter().map(File::len).sum();
         summary.ended_run = admission.find_ended_run(io, &self.attempt).await;
+        let is_recorded = cut.image.level() >= FeatureLevel::BACKUP_RECORDS;
+        let store = if is_recorded { admission.destination.location.clone() } else { String::new() };
         let pins = cut.pins.into_values().map(|(_, pin)| pin).collect();
-        packer.complete(io, &Manifest { pins, files, omitted, sequence: packer.sequence, lost }).await?;
+        packer.complete(io, &Manifest { pins, files, omitted, sequence: packer.sequence, lost, store }).await?;
         admission.record(io, &self.attempt, &packer.summary).await;
         Ok(())
     }

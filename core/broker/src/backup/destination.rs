@@ -39,7 +39,7 @@ pub(super) struct Admission {
     pub(super) cluster: ClusterId,
     /// The [`Summary::order`] of the store's latest backup.
     pub(super) last_order: i64,
-    destination: Destination,
+    pub(super) destination: Destination,
     /// Whether the cluster had recorded the location when the store was checked.
     is_remembered: bool,
     /// The other runs that had a marker when this one began.
@@ -72,9 +72,13 @@ fn check(catalog: &Catalog, cluster: ClusterId, destination: &Destination, is_re
     }
     let location = &destination.location;
     let owners: Vec<ClusterId> = catalog.backups.iter().map(|(_, summary)| summary.cluster()).collect();
+    // A restored cluster continues in the store of its original.
+    if owners.iter().any(|owner| restore::are_related(*owner, cluster)) {
+        return Ok(());
+    }
     if is_remembered {
         // An unreadable manifest may be this cluster's, and a new backup is then urgent.
-        if owners.contains(&cluster) || !catalog.unreadable.is_empty() {
+        if !catalog.unreadable.is_empty() {
             return Ok(());
         }
         return Err(Error::Refused(format!(
@@ -82,15 +86,11 @@ fn check(catalog: &Catalog, cluster: ClusterId, destination: &Destination, is_re
              --adopt-store to start anew in it"
         )));
     }
-    match owners.last() {
-        Some(owner) if !owners.iter().any(|owner| restore::are_related(*owner, cluster)) => {
-            Err(Error::Refused(format!(
-                "{location} has backups of cluster {owner}, but this is cluster {cluster}, which may have restarted \
-                 without its data: restore it, choose another --store, or pass --adopt-store to share the store"
-            )))
-        }
-        _ => Ok(()),
-    }
+    let Some(owner) = owners.last() else { return Ok(()) };
+    Err(Error::Refused(format!(
+        "{location} has backups of cluster {owner}, but this is cluster {cluster}, which may have restarted without \
+         its data: restore it, choose another --store, or pass --adopt-store to share the store"
+    )))
 }
 
 impl Admission {

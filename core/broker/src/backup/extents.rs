@@ -12,7 +12,7 @@ use super::positions::Positions;
 use crate::id::FileId;
 
 /// The problem of a file or a partition that a backup never had.
-pub(super) const NOT_COPIED: &str = "the backup was created without it";
+pub const NOT_COPIED: &str = "the backup was created without it";
 
 /// The reason why a part of a backup cannot be used.
 #[derive(Debug)]

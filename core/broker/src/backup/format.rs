@@ -203,6 +203,9 @@ pub(super) struct Manifest {
     /// The files of other partitions that could not be copied. They have no extents.
     #[prost(message, repeated, tag = "6")]
     pub(super) lost: Vec<File>,
+    /// The location of the store, from feature level 17. The cluster records it only after the cut.
+    #[prost(string, tag = "7")]
+    pub(super) store: String,
 }
 
 /// A partition that a backup lacks.

@@ -52,6 +52,7 @@ pub use catalog::{Catalog, list};
 pub use contents::Backup;
 pub use create::{CreateOptions, Created, Excludes, create};
 pub use destination::Destination;
+pub use extents::NOT_COPIED;
 pub use format::{BackupId, Summary};
 pub use host::{Done, Failure, Host, Next, Op, Output, Progress};
 pub use loss::{Loss, LossKind};

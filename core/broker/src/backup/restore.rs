@@ -102,7 +102,8 @@ impl<'a> Restore<'a> {
         let cluster = RestoredCluster::new(image.cluster(), token.random);
         let bootstrap = restore::rewrite(&mut image, cluster, &nodes, has_remote_segments);
         let summary = &backup.summary;
-        image.backups.restart(image.level(), (summary.missing_partitions == 0).then_some(Timestamp(summary.time_ms)));
+        let complete_at = (summary.missing_partitions == 0).then_some(Timestamp(summary.time_ms));
+        image.backups.restart(image.level(), &backup.store, complete_at);
         let token = token.clone();
         Some(Self { backup, token, node, cluster, excluded, has_remote_segments, image, bootstrap, directory })
     }
@@ -119,8 +120,8 @@ impl<'a> Restore<'a> {
     /// Writes and syncs the node's files and the remote segments.
     ///
     /// # Errors
-    /// [`Error::Damaged`] names all that would be lost without consent. Other errors mean that a store or the disk has
-    /// failed.
+    /// [`Error::Damaged`] names all that would be lost without consent, each on its own line. Other errors mean that a
+    /// store or the disk has failed.
     pub async fn write(&self, host: &mut dyn Host, options: RestoreOptions) -> Result<Restored, Error> {
         let io = &mut Io::new(host);
         let backup = self.backup;
@@ -239,7 +240,7 @@ impl<'a> Restore<'a> {
             if let Some(problem) = problems.find_map(|problem| problem) {
                 list(&mut lines, losses);
                 if losses.iter().all(|loss| loss.cause() != problem) {
-                    _ = writeln!(lines, "  and possibly more, because {problem}");
+                    add_line(&mut lines, &format!("and possibly more, because {problem}"));
                 }
             }
         }
@@ -261,8 +262,13 @@ fn needs_consent(partitions: &Partitions<'_>) -> bool {
 
 fn list(text: &mut String, losses: &[Loss]) {
     for loss in losses.iter().filter(|loss| loss.kind != LossKind::Excluded) {
-        _ = writeln!(text, "  {loss}");
+        add_line(text, &loss.to_string());
     }
+}
+
+/// Keeps `line` on one line, although it may quote an error of the store.
+fn add_line(text: &mut String, line: &str) {
+    _ = writeln!(text, "  {}", line.replace('\n', r"\n"));
 }
 
 #[cfg(test)]
@@ -285,6 +291,7 @@ mod tests {
             files: BTreeMap::new(),
             omitted: [(group, false)].into(),
             chunks: Chunks(BTreeMap::new()),
+            store: String::new(),
             controller: Bytes::new(),
             corrected: BadExtents::default(),
         };

@@ -318,7 +318,7 @@ impl Cluster {
                 let (local, theirs) = (bootstrap.cluster, envelope.cluster);
                 format!(
                     "it belongs to cluster {theirs} and this broker to cluster {local}; one of them is using \
-                         another cluster's data directory"
+                         another cluster's data directory, or was restored without the first node's --token"
                 )
             }
             Some(_) | None => "it is not a member of this cluster, or has only just joined".to_owned(),

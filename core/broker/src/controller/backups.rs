@@ -41,26 +41,32 @@ impl BackupsState {
         if backup.store.len() > LOCATION_BYTES_MAX {
             return Err(Rejection::new(ErrorCode::InvalidRequest, "The location of the store is too long."));
         }
-        self.stores.retain(|store| *store != backup.store);
-        if self.stores.len() >= STORES_MAX {
-            self.stores.remove(0);
-        }
-        self.stores.push(backup.store);
+        self.remember(backup.store);
         // The last record counts even if its time is earlier, so that a clock that was ahead hides no overdue backup.
         self.last_complete = backup.complete_at.or(self.last_complete);
         Ok(())
     }
 
-    /// Turns the state in a backup into that of a cluster that is restored from it. `complete_at` is as in
-    /// [`RecordBackup`].
+    /// Adds a backup to the state at its own cut, for a cluster that is restored from it. `store` is empty if it is
+    /// unknown, and `complete_at` is as in [`RecordBackup`].
     ///
-    /// The new cluster has written to no store, and the same location may be another store at its site. The age of the
-    /// last backup continues, so that an alert fires if the schedule is not restored too.
-    pub(crate) fn restart(&mut self, level: FeatureLevel, complete_at: Option<Timestamp>) {
-        self.stores.clear();
-        if level >= FeatureLevel::BACKUP_RECORDS {
-            self.last_complete = complete_at.or(self.last_complete);
+    /// The new cluster then notices a store that is not mounted, and an alert fires if the schedule is not restored too.
+    pub(crate) fn restart(&mut self, level: FeatureLevel, store: &str, complete_at: Option<Timestamp>) {
+        if level < FeatureLevel::BACKUP_RECORDS {
+            return;
         }
+        if (1..=LOCATION_BYTES_MAX).contains(&store.len()) {
+            self.remember(store.to_owned());
+        }
+        self.last_complete = complete_at.or(self.last_complete);
+    }
+
+    fn remember(&mut self, store: String) {
+        self.stores.retain(|known| *known != store);
+        if self.stores.len() >= STORES_MAX {
+            self.stores.remove(0);
+        }
+        self.stores.push(store);
     }
 }
 
@@ -144,7 +150,7 @@ mod tests {
     fn state_stays_initial_below_level_17() {
         let mut state = BackupsState::default();
         assert!(state.record(FeatureLevel(16), backup("a", Some(7))).is_err());
-        state.restart(FeatureLevel(16), Some(Timestamp(7)));
+        state.restart(FeatureLevel(16), "a", Some(Timestamp(7)));
         assert_eq!(state, BackupsState::default());
     }
 }

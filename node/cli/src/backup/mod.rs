@@ -131,11 +131,18 @@ fn describe(id: BackupId, summary: &Summary, now: Timestamp) -> Value {
 fn list(args: &StoreArgs) -> Result<(), CommandError> {
     let host = &mut CommandHost::new(Stores::open(&args.store, false)?);
     let catalog = block_on(backup::list(host))?;
+    let damaged = block_on(catalog.find_damaged(host))?;
     let mut out = output::stdout();
-    let mut rows = Rows::new(["BACKUP", "TIME", "CLUSTER", "TOPICS", "BYTES", "NEW-BYTES", "MISSING", "EXCLUDED"]);
+    let mut rows =
+        Rows::new(["BACKUP", "TIME", "CLUSTER", "TOPICS", "BYTES", "NEW-BYTES", "MISSING", "EXCLUDED", "STATE"]);
     for (id, summary) in &catalog.backups {
+        let mut value = describe(*id, summary, host.now().wall);
+        let is_damaged = damaged.contains(id);
+        if is_damaged {
+            value["state"] = "damaged".into();
+        }
         if args.json {
-            print_json(&mut out, &describe(*id, summary, host.now().wall))?;
+            print_json(&mut out, &value)?;
             continue;
         }
         let time = time_text(summary.time_ms);
@@ -150,7 +157,11 @@ fn list(args: &StoreArgs) -> Result<(), CommandError> {
         if *excluded > 0 {
             line += &format!("  excluded partitions {excluded}");
         }
-        rows.push(line, [id, &time, &cluster, topics, bytes, new_bytes, missing, excluded]);
+        if is_damaged {
+            line += "  damaged";
+        }
+        let state = value["state"].as_str().unwrap_or_default();
+        rows.push(line, [id, &time, &cluster, topics, bytes, new_bytes, missing, excluded, &state]);
     }
     rows.print(&mut out)?;
     out.flush()?;
@@ -159,17 +170,13 @@ fn list(args: &StoreArgs) -> Result<(), CommandError> {
     catalog.unreadable.into_iter().try_for_each(|(_, error)| failures.report(Err(error.into())))?;
     // Monitoring must not take a wrong store for a healthy one.
     if catalog.backups.is_empty() {
-        failures.report(Err("the store has no complete backup: check --store".to_owned().into()))?;
+        failures.report(Err("the store has no complete backup: check --store and its mount".to_owned().into()))?;
     }
     failures.finish()
 }
 
 fn warn_of_unfinished(id: BackupId) {
-    warn!(
-        "backup {id} began at {} and has not finished: unless it is running, the prune after the next backup frees its \
-         data, and so does `tidelog backup prune --delete {id}`",
-        time_text(id.started().0)
-    );
+    warn!("backup {id} is running or has failed. `prune` frees a failed backup's data once a later one has finished.");
 }
 
 fn resume(client: &ClientArgs) -> Result<(), CommandError> {

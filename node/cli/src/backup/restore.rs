@@ -20,6 +20,7 @@ use super::losses::Losses;
 use super::{Choice, StoreArgs, parse_choice, time_text};
 use crate::client::print_result;
 use crate::error::CommandError;
+use crate::log;
 
 /// Follows the marker of a restore that has met damage. Another restore may replace it, and use its files.
 const DAMAGED: &str = "damaged\n";
@@ -68,6 +69,12 @@ fn join<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
 
 fn directory_error(error: StartError) -> CommandError {
     match error {
+        StartError::NotEmpty { directory, .. } if RestoringDir::is_finished(&directory) => {
+            format!(
+                "{} is already restored: start its node with `tidelog node`, or choose another --data-dir",
+                directory.display()
+            )
+        }
         StartError::NotEmpty { directory, found } => {
             format!("{} is not empty (it contains {found}): restore to an empty directory", directory.display())
         }
@@ -208,14 +215,15 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CommandError> {
     host.stores.set_data_dir(&args.data_dir);
     remote.iter().try_for_each(|path| host.stores.set_remote(path, true))?;
     let options = RestoreOptions { is_first, is_repeated: earlier.is_some(), has_remote_store: remote.is_some() };
-    let restored = block_on(async {
-        let result = restore.write(host, options).await;
-        if let Err(Error::Damaged(_)) = &result {
+    let restored = match block_on(async { Ok(restore.write(host, options).await) })? {
+        Err(Error::Damaged(text)) => {
             // Without this, another backup or token merely needs an empty directory.
             _ = directory.mark(&(marker(&token, args.node_id) + DAMAGED));
+            text.lines().for_each(log::report_error);
+            return Err(CommandError::Reported);
         }
-        result
-    })?;
+        result => result?,
+    };
     if restored.token != token {
         directory.mark(&marker(&restored.token, args.node_id)).map_err(directory_error)?;
     }

@@ -32,7 +32,10 @@ fn verify(args: &StoreArgs, host: &mut CommandHost, id: BackupId, failures: &mut
     let Summary { topics, bytes, .. } = &backup.summary;
     let mut lines = vec![match problems.len() {
         0 => format!("backup {id} is intact: {topics} topics, {bytes} bytes"),
-        _ => format!("backup {id} is damaged, and so may be others that share its data: run `tidelog backup create`"),
+        _ => format!(
+            "backup {id} is damaged, and so may be others that share its data: run `tidelog backup create`. If the \
+             cluster is lost, restore a backup that passes `verify`, or this one with --allow-partial"
+        ),
     }];
     lines.extend(omissions.lines("the backup"));
     problems.into_iter().try_for_each(|problem| failures.report(Err(problem.into())))?;

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use tidelog_broker::remote_segments::restore::{Committed, Loss};
+use tidelog_broker::backup::NOT_COPIED;
+use tidelog_broker::remote_segments::restore::{Cause, Committed, Loss};
 use tidelog_client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record, call};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
@@ -96,8 +97,15 @@ pub(super) fn restore(
             writer.read_last(args).await?;
             let tally = writer.write(source.reader(), args.skip_lost).await?;
             source.print(&tally, failures)?;
-            if !tally.losses.is_empty() && !args.skip_lost {
-                let hint = "put the objects back and repeat the command, or add --skip-lost";
+            if let Some(loss) = tally.losses.first()
+                && !args.skip_lost
+            {
+                let hint = match &loss.cause {
+                    Cause::Backup(problem) if problem == NOT_COPIED => {
+                        "restore another backup to a new topic, or add --skip-lost"
+                    }
+                    _ => "put the objects back and repeat the command, or add --skip-lost",
+                };
                 failures.report(Err(format!("{name}-{partition} ends before those offsets: {hint}").into()))?;
             }
         }

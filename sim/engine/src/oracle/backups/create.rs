@@ -59,8 +59,8 @@ fn check_store(case: Case<'_>, creation: &Creation, findings: &mut Findings) -> 
         }
         return Ok(());
     }
-    let is_own = |stored: &&Stored| ended.restored_cluster.is_none_or(|it| it == stored.backup.summary.cluster());
-    let mut own = case.catalog.all_listed(&ended.before).into_iter().filter(is_own);
+    // The backups of the original count as those of a restored cluster.
+    let mut own = case.catalog.all_listed(&ended.before).into_iter();
     if creation.demands_adoption()
         && let Some(stored) = own.find(|it| case.catalog.listed(&ended.store, it.backup.id).is_some())
     {
