@@ -50,7 +50,7 @@ impl BackupsState {
     /// Adds a backup to the state at its own cut, for a cluster that is restored from it. `store` is empty if it is
     /// unknown, and `complete_at` is as in [`RecordBackup`].
     ///
-    /// The new cluster then notices a store that is not mounted, and an alert fires if the schedule is not restored too.
+    /// The new cluster then notices an unmounted store, and an alert fires if the schedule is not restored too.
     pub(crate) fn restart(&mut self, level: FeatureLevel, store: &str, complete_at: Option<Timestamp>) {
         if level < FeatureLevel::BACKUP_RECORDS {
             return;
