@@ -82,12 +82,13 @@ fn flipped_bit_spares_the_other_frames_of_its_block_and_a_rewrite_fills_the_hole
 #[test]
 fn relocated_entries_from_before_outlines_become_holes() {
     let mut host = Host::with(Settings { file_bytes: FIRST, ..roomy() });
-    let old = vec![record(1, 1), record(2, 1), record(3, 2)];
+    // A start would relocate fewer entries by itself.
+    let old: Vec<Entry> = (1..=45).map(|index| record(index, 1 + index / 20)).collect();
     append(&mut host, A, old.clone());
     let (mut host, _) = host.restarted();
     host.settle();
     let (mut host, _) = restart(host);
-    host.journal.rewrite(A, old);
+    host.journal.rewrite(A, old[17..20].to_vec());
     host.settle();
     let block = host.last_block();
     host.seal();
@@ -96,7 +97,7 @@ fn relocated_entries_from_before_outlines_become_holes() {
         let recovered;
         (host, recovered) = restart(host);
         assert_eq!(recovered.suspended, BTreeSet::new());
-        assert_eq!(recovered.groups[&A].entries, [hole(1, 1), hole(2, 1), hole(3, 2)]);
+        assert_eq!(recovered.groups[&A].entries[17..21], [hole(18, 1), hole(19, 1), hole(20, 2), record(21, 2)]);
     }
 }
 
