@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::Entry;
-use super::base::Run;
 use crate::id::Index;
 
 /// The first entry of each term, and every configuration change. The entries in between have the preceding term.
@@ -65,9 +64,9 @@ impl Outline {
         }
     }
 
-    /// Returns whether this outline of a frame has all entries of `run`.
-    pub(super) fn spans(&self, run: &Run) -> bool {
-        self.entry(run.first).is_some() && self.0.back().is_some_and(|last| run.last <= last.index)
+    /// Returns whether this outline of a frame has all entries from `first` to `last`.
+    pub(super) fn spans(&self, first: Index, last: Index) -> bool {
+        self.entry(first).is_some() && self.0.back().is_some_and(|entry| last <= entry.index)
     }
 
     /// Returns the entry at `index` if the outline has it whole, and otherwise a hole. Returns `None` for an entry that

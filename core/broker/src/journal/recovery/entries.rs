@@ -170,7 +170,8 @@ impl LiveEntries {
         let mut with_holes = BTreeSet::new();
         for (id, run) in missing {
             // The group's outline lacks the entries from below feature level 17. A frame that relocated them has one.
-            let of_frame = self.outlines.get(&(id, run.append)).into_iter().flatten().find(|it| it.spans(&run));
+            let mut of_frames = self.outlines.get(&(id, run.append)).into_iter().flatten();
+            let of_frame = of_frames.find(|outline| outline.spans(run.first, run.last));
             let outline = of_frame.unwrap_or(&table.get(id).expect("the run belongs to a group").outline);
             // Without its term, a replica cannot compare the entry with those of its peers.
             let is_unknown = outline.entry(run.first).is_none();
