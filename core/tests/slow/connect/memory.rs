@@ -1,4 +1,5 @@
 //! The converted records of sinks count against the memory pool of their process.
+#![allow(clippy::disallowed_macros, reason = "the accounts of the test's pool share its state")]
 
 use std::cell::Cell;
 
