@@ -1,7 +1,7 @@
 //! The converted records of sinks count against the memory pool of their process.
-#![allow(clippy::disallowed_macros, reason = "the accounts of the test's pool share its state")]
 
-use std::cell::Cell;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use serde_json::json;
 use tidelog_client::memory::{MemoryAccount, MemoryPool, Work};
@@ -13,17 +13,15 @@ use super::with_broker::{RECORDS, World, tasks_with};
 
 const MIB: usize = 1 << 20;
 
-thread_local! {
-    static USED: Cell<usize> = const { Cell::new(0) };
-    static IS_SCARCE: Cell<bool> = const { Cell::new(false) };
-}
+static USED: AtomicUsize = AtomicUsize::new(0);
+static IS_SCARCE: AtomicBool = AtomicBool::new(false);
 
 #[derive(Debug)]
 struct Account(usize);
 
 impl MemoryAccount for Account {
     fn set(&mut self, bytes: usize) {
-        USED.set(USED.get() - self.0 + bytes);
+        USED.store(USED.load(Relaxed) - self.0 + bytes, Relaxed);
         self.0 = bytes;
     }
 
@@ -32,7 +30,7 @@ impl MemoryAccount for Account {
     }
 
     fn is_scarce(&self) -> bool {
-        IS_SCARCE.get()
+        IS_SCARCE.load(Relaxed)
     }
 }
 
@@ -49,21 +47,21 @@ fn records_of_a_stalled_sink_are_counted_and_few_while_memory_is_scarce() {
         "transforms.pad.static.value": "x".repeat(MIB),
     });
     for (is_scarce, held) in [(false, RECORDS * MIB..64 * MIB), (true, MIB..4 * MIB)] {
-        USED.set(0);
-        IS_SCARCE.set(is_scarce);
+        USED.store(0, Relaxed);
+        IS_SCARCE.store(is_scarce, Relaxed);
         let mut world = World::new();
         world.tasks = tasks_with(&settings, |spec| spec.client.memory = MemoryPool(Some(|| Box::new(Account(0)))));
         world.states = Some(Vec::new());
         world.tasks[0].accepts = false;
         world.start(0);
         world.write();
-        assert!(held.contains(&USED.get()), "{} bytes are not in {held:?}", USED.get());
+        assert!(held.contains(&USED.load(Relaxed)), "{} bytes are not in {held:?}", USED.load(Relaxed));
 
         world.tasks[0].accepts = true;
         let said = vec![FromConnector::Accepted { id: 1, refused: Vec::new() }];
         world.step(0, TaskInput::Connector { attempt: 1, said });
         world.pass(Duration::from_secs(5));
         assert_eq!(world.tasks[0].put.len(), 2 * RECORDS);
-        assert!(USED.get() < 2 * MIB, "only a fetch may still have memory reserved");
+        assert!(USED.load(Relaxed) < 2 * MIB, "only a fetch may still have memory reserved");
     }
 }
