@@ -33,6 +33,7 @@ mod history;
 mod inserts;
 mod job;
 mod lag;
+mod latest_event;
 mod maintenance;
 mod processing_log;
 mod queries;

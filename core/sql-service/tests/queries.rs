@@ -12,6 +12,28 @@ const TABLE: &str =
     "CREATE TABLE t (k STRING PRIMARY KEY, v INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON', PARTITIONS=2);";
 
 #[test]
+fn captured_table_takes_its_columns_from_the_latest_event_in_json() {
+    let mut it = Fixture::new(|_| {});
+    let declare = "CREATE OR REPLACE TABLE c WITH (KAFKA_TOPIC='s', ENVELOPE='DEBEZIUM');";
+    let id = json!({"field": "id", "type": "int32"});
+    let produce = |it: &mut Fixture, fields: Json, after: Json| {
+        let key = json!({"schema": {"type": "struct", "fields": [id]}, "payload": {"id": after["id"]}});
+        let fields = json!([{"field": "after", "type": "struct", "fields": fields}, {"field": "op", "type": "string"}]);
+        let value = json!({"schema": {"type": "struct", "fields": fields}, "payload": {"after": after, "op": "c"}});
+        it.produce("s", &key.to_string(), Some(&value.to_string()));
+        it.pass(10);
+    };
+    produce(&mut it, json!([id, {"field": "v", "type": "int32"}]), json!({"id": 1, "v": 2}));
+    it.ok(declare);
+    assert_eq!(it.rows("SELECT * FROM c;"), json!([[1, 2]]));
+    let renamed = json!({"field": "w", "type": "int32", "parameters": {"tidelog.former.names": r#"["v"]"#}});
+    let added = json!({"field": "x", "type": "int32", "default": 7});
+    produce(&mut it, json!([id, renamed, added]), json!({"id": 2, "w": 3, "x": 4}));
+    it.ok(declare);
+    assert_eq!(it.rows("SELECT * FROM c ORDER BY id LIMIT 9;"), json!([[1, 2, 7], [2, 3, 4]]));
+}
+
+#[test]
 fn each_format_is_well_formed() {
     let mut it = Fixture::new(|_| {});
     it.ok("INSERT INTO s VALUES ('a', 1); INSERT INTO s VALUES ('b', 2);");

@@ -147,6 +147,9 @@ fn format_fact(source: &Source, part: Part) -> String {
     if format.nullable != Nullable::AsDefault && (part == Part::Key || !format.kind.uses_registry()) {
         fact += &format!(" with {}", format!("{:?}", format.nullable).to_uppercase());
     }
+    if format.envelope.is_some() {
+        fact += " in change events";
+    }
     fact + if format.is_unwrapped { ", unwrapped" } else { "" }
 }
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use tidelog_schemas::Schema;
-use tidelog_schemas::client::{Client, Miss, Query, Registered, Request, Submission};
+use tidelog_schemas::client::{Client, Miss, Part, Query, Registered, Request, Submission};
 use tidelog_schemas::wire::SchemaId;
 
 use crate::error::{DataError, SqlError};
@@ -13,6 +14,12 @@ use crate::error::{DataError, SqlError};
 pub trait Registry {
     /// Returns the schema for a query.
     fn get(&mut self, query: &Query) -> Lookup;
+
+    /// Returns the key or the value of a topic's latest change event. Connect's JSON has its schema there, and not in a
+    /// registry. Only a declaration with `ENVELOPE` needs it.
+    fn latest_record(&mut self, _topic: &str, _part: Part) -> Option<Bytes> {
+        None
+    }
 }
 
 /// The result of a call to a [`Registry`].

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use tidelog_schemas::Schema;
-use tidelog_schemas::client::{Query, Registered};
+use tidelog_schemas::client::{Part, Query, Registered};
 use tidelog_schemas::wire::SchemaId;
 
 use crate::format::{Lookup, Registry};
@@ -14,6 +15,8 @@ use crate::format::{Lookup, Registry};
 pub struct MemoryRegistry {
     schemas: BTreeMap<SchemaId, Arc<Registered>>,
     versions: BTreeMap<String, Vec<Arc<Registered>>>,
+    /// By topic, the key and the value that stand for its latest change event.
+    pub(super) events: BTreeMap<String, [Option<Bytes>; 2]>,
 }
 
 impl MemoryRegistry {
@@ -34,6 +37,10 @@ impl MemoryRegistry {
 }
 
 impl Registry for MemoryRegistry {
+    fn latest_record(&mut self, topic: &str, part: Part) -> Option<Bytes> {
+        self.events.get(topic)?[usize::from(part == Part::Value)].clone()
+    }
+
     fn get(&mut self, query: &Query) -> Lookup {
         let found = match query {
             Query::ById { id, .. } => self.schemas.get(id).cloned(),

@@ -109,6 +109,9 @@ impl Test {
         let (schemas, records) = lines.split_at(lines.iter().take_while(|line| line.is_schema()).count());
         for line in records.iter().filter(|line| !line.is_schema()) {
             let (topic, partition) = line.destination()?;
+            // The statements run before the records, so a declaration takes its columns from the first.
+            let json = |part| line.json.get(part).map(|json| json.to_string().into());
+            self.registry.events.entry(topic.to_owned()).or_insert_with(|| ["key", "value"].map(json));
             self.partition(topic, partition).expected += 1;
             self.expected += 1;
         }
