@@ -7,10 +7,11 @@ use tidelog_sdk::{Json, SinkRecord, Value, json};
 use tidelog_spi::json::base64;
 use tidelog_spi::{Value as Data, truncate};
 
+use super::bad_record::BadRecord;
 use super::partitioner::{TimestampExtractor, field_time};
 use super::settings::{KeyPolicy, Settings};
 use super::shapes::Shapes;
-use crate::format::keyed::{self, Parts, Shape, Typing};
+use crate::format::keyed::{self, DeletedKey, Parts, Shape, Typing};
 use crate::format::{Encoder, Format, Part, Row, headers};
 
 /// The schema text that the encoders of one part may hold. Forgetting an encoder only starts new files early.
@@ -18,12 +19,19 @@ const CACHE_BYTES_MAX: usize = 4 << 20;
 /// As many schemas as a frame from the worker can have.
 const RECENT_MAX: usize = 128;
 
+/// A key with its schema.
+type TypedKey = (DeletedKey, Option<Arc<Json>>);
+
 pub(super) struct Prepared<'a> {
     /// The directory below that of the topic.
     pub(super) directory: String,
     /// The extracted time, which a tombstone may lack.
     pub(super) time: Option<i64>,
     pub(super) rows: Vec<(Arc<Encoder>, Row<'a>)>,
+    /// The key of a delete event.
+    pub(super) deleted: Option<DeletedKey>,
+    /// The key of a tombstone that gets no row.
+    pub(super) omitted: Option<TypedKey>,
 }
 
 /// The encoders of one part. Equal schemas share one, so that its address identifies the schema.
@@ -37,7 +45,7 @@ struct Encoders {
 }
 
 impl Encoders {
-    fn get(&mut self, schema: Option<&Arc<Json>>) -> Result<Arc<Encoder>, String> {
+    fn get(&mut self, schema: Option<&Arc<Json>>) -> Result<Arc<Encoder>, BadRecord> {
         let recent = schema.and_then(|schema| self.recent.iter().rfind(|(known, _)| Arc::ptr_eq(known, schema)));
         if let Some((_, encoder)) = recent {
             return Ok(Arc::clone(encoder));
@@ -66,7 +74,7 @@ impl Encoders {
         value: &'a Value,
         schema: Option<&Arc<Json>>,
         buffer: &'a mut Vec<u8>,
-    ) -> Result<&'a [u8], String> {
+    ) -> Result<&'a [u8], BadRecord> {
         buffer.clear();
         if matches!(self.format, Format::Json { numeric_decimals: true, .. })
             && let Row::Line(Some(line)) = self.get(schema)?.encode(value)?
@@ -176,7 +184,7 @@ impl Preparer {
     }
 
     /// Puts the [`keyed`] row of a record into `self.row`, and returns its encoder.
-    fn join(&mut self, record: &SinkRecord, generation: usize) -> Result<Arc<Encoder>, String> {
+    fn join(&mut self, record: &SinkRecord, generation: usize) -> Result<Arc<Encoder>, BadRecord> {
         let shape = self.shape(record);
         let Self { parts, shapes, row, json: [key, value], .. } = self;
         let encoders = &mut parts[0];
@@ -184,7 +192,8 @@ impl Preparer {
         let value =
             if has_value(record) { Some(encoders.json(&record.value, shape.value.schema(), value)?) } else { None };
         if !shape.is_nested && value.is_some_and(keyed::collides) {
-            return Err("the value has a field _kafka: rename it with ReplaceField, or set store.kafka.keys".to_owned());
+            let cause = "the value has a field _kafka: rename it with ReplaceField, or set store.kafka.keys";
+            return Err(cause.to_owned().into());
         }
         let mut text = if let Value::RawJson(text) = std::mem::take(row) { text } else { Vec::new() };
         text.clear();
@@ -195,8 +204,23 @@ impl Preparer {
         shapes.encoder(&record.topic, shape, &encoders.format)
     }
 
+    /// Returns the key of a record that is a tombstone or a delete event, with its schema.
+    fn deleted_key(&mut self, record: &SinkRecord) -> Result<Option<TypedKey>, BadRecord> {
+        let is_delete = match &record.value {
+            Value::RawJson(object) => keyed::is_delete_event(object),
+            value => *value == Value::Null,
+        };
+        if !is_delete || record.key == Value::Null {
+            return Ok(None);
+        }
+        let encoders = &mut self.parts[0];
+        let schema = self.implied.schema(&record.key, record.key_schema.as_ref(), &encoders.format);
+        let json = String::from_utf8_lossy(encoders.json(&record.key, schema, &mut self.json[0])?).into_owned();
+        Ok(Some((DeletedKey { topic: record.topic.to_string(), json }, schema.cloned())))
+    }
+
     /// Checks that the format can hold the value of a record, and returns its fields if the settings need any.
-    fn fields(&mut self, settings: &Settings, record: &SinkRecord) -> Result<Data, String> {
+    fn fields(&mut self, settings: &Settings, record: &SinkRecord) -> Result<Data, BadRecord> {
         if !has_value(record) {
             return Ok(Data::Null);
         }
@@ -205,7 +229,7 @@ impl Preparer {
             encoders.get(self.implied.schema(&record.value, record.value_schema.as_ref(), &encoders.format))?;
         // A truncate has none of the table's fields.
         if settings.needs_fields() && record.truncation().is_none() {
-            encoder.parse(&record.value)
+            Ok(encoder.parse(&record.value)?)
         } else {
             Ok(Data::Null)
         }
@@ -215,17 +239,26 @@ impl Preparer {
         &'a mut self,
         settings: &Settings,
         (record, generation): (&'a SinkRecord, usize),
+        last_delete: Option<&DeletedKey>,
         now: i64,
-    ) -> Result<Prepared<'a>, String> {
-        let failed = |part: Part, cause: String| format!("cannot write its {}: {cause}", part.name());
+    ) -> Result<Prepared<'a>, BadRecord> {
         let is_tombstone = record.value == Value::Null;
         let is_truncate = record.truncation().is_some();
-        let fields = self.fields(settings, record).map_err(|cause| failed(Part::Value, cause))?;
+        let has_exact_values = !is_tombstone && keyed::exact_values(record).is_some();
+        let fields = self.fields(settings, record).map_err(|bad| bad.in_part(Part::Value))?;
         let mut keyed = None;
-        if settings.keys == KeyPolicy::InRows && (record.key != Value::Null || is_truncate) {
-            keyed = Some(self.join(record, generation).map_err(|cause| format!("cannot write its row: {cause}"))?);
-        } else if settings.keys == KeyPolicy::InRows {
-            self.shapes.note(&record.topic, self.shape(record));
+        let mut deleted = None;
+        let mut omitted = None;
+        if settings.keys == KeyPolicy::InRows {
+            match self.deleted_key(record).map_err(|bad| bad.in_part(Part::Key))? {
+                Some((key, _)) if !is_tombstone => deleted = Some(key),
+                key => omitted = key.filter(|(key, _)| last_delete == Some(key)),
+            }
+            if record.key == Value::Null && !is_truncate && !has_exact_values {
+                self.shapes.note(&record.topic, self.shape(record));
+            } else if omitted.is_none() {
+                keyed = Some(self.join(record, generation).map_err(BadRecord::in_row)?);
+            }
         }
         let is_stored = |part| match part {
             Part::Value => keyed.is_some() || !is_tombstone,
@@ -253,28 +286,40 @@ impl Preparer {
             let schema = self.implied.schema(value, schema, &encoders.format);
             let encoder = match (part, &keyed) {
                 (Part::Value, Some(encoder)) => Arc::clone(encoder),
-                _ => encoders.get(schema).map_err(|cause| failed(part, cause))?,
+                _ => encoders.get(schema).map_err(|bad| bad.in_part(part))?,
             };
-            let row = encoder.encode(value).map_err(|cause| failed(part, cause))?;
+            let row = encoder.encode(value).map_err(|cause| BadRecord::from(cause).in_part(part))?;
             rows.push((encoder, row));
         }
-        let time = match &settings.extractor {
-            TimestampExtractor::Wallclock => Some(now),
-            TimestampExtractor::Record => Some(record.timestamp),
-            TimestampExtractor::Field(_) if is_tombstone || is_truncate => None,
-            TimestampExtractor::Field(path) => Some(field_time(&fields, path, &settings.zone)?),
-        };
-        let directory = match &settings.tombstone_directory {
-            Some(directory) if is_tombstone => directory.clone(),
-            _ => settings.partitioner.directory(
-                record.partition,
-                &fields,
-                time.unwrap_or(record.timestamp),
-                &settings.zone,
-            )?,
-        };
-        Ok(Prepared { directory, time, rows })
+        let (directory, time) = place(settings, record, &fields, now)?;
+        Ok(Prepared { directory, time, rows, deleted, omitted })
     }
+}
+
+/// Returns the directory and the extracted time of a record.
+fn place(
+    settings: &Settings,
+    record: &SinkRecord,
+    fields: &Data,
+    now: i64,
+) -> Result<(String, Option<i64>), BadRecord> {
+    let is_tombstone = record.value == Value::Null;
+    let time = match &settings.extractor {
+        TimestampExtractor::Wallclock => Some(now),
+        TimestampExtractor::Record => Some(record.timestamp),
+        TimestampExtractor::Field(_) if is_tombstone || record.truncation().is_some() => None,
+        TimestampExtractor::Field(path) => Some(field_time(fields, path, &settings.zone)?),
+    };
+    let directory = match &settings.tombstone_directory {
+        Some(directory) if is_tombstone => directory.clone(),
+        _ => settings.partitioner.directory(
+            record.partition,
+            fields,
+            time.unwrap_or(record.timestamp),
+            &settings.zone,
+        )?,
+    };
+    Ok((directory, time))
 }
 
 /// Returns whether a record has a value, other than the text that marks a truncate.
