@@ -81,6 +81,13 @@ def test_schema_is_inferred_where_one_exists(broker, worker):
     assert json.loads(broker.consume("web_1_a", 1)[0].key()) == "web/1:a"
 
 
+def test_invalid_utf8_stays_bytes_in_a_value_and_is_bad_in_a_tag(broker, port):
+    messages = [[b"app\xff", 0, {}], ["app", 0, {"line": b"caf\xe9"}, {"chunk": "a"}]]
+    assert exchange(port, *(packb(it, use_bin_type=False) for it in messages)) == [{"ack": "a"}]
+    assert values(broker) == [{"line": "Y2Fm6Q=="}]
+    assert "the tag is not UTF-8" in str(broker.consume("dead", 1)[0].headers())
+
+
 def test_fixed_topic_keeps_the_tag_in_a_header(broker, worker):
     port = start_source(worker, {"kafka.topic": "all", "fluentd.tag.header": "tag", "fluentd.schemas.enable": False})
     assert exchange(port, ["app", 0, {"z": 1, "a": 2}, {"chunk": "a"}])

@@ -26,6 +26,8 @@ const GROUP_END: i64 = GROUP_START - 1000;
 /// The events of one message.
 pub(super) struct Chunk {
     pub(super) tag: String,
+    /// False if `tag` has replacement characters for some of the sender's bytes.
+    pub(super) is_tag_utf8: bool,
     /// The response, if the sender has requested one.
     pub(super) ack: Option<Vec<u8>>,
     /// False for Fluent Bit's metrics and traces, which are not events.
@@ -85,6 +87,7 @@ impl Chunk {
         }
         Ok(Self {
             tag: String::from_utf8_lossy(tag).into_owned(),
+            is_tag_utf8: str::from_utf8(tag).is_ok(),
             // The id keeps its encoding, because some clients accept only `str` and others only `bin`.
             ack: id.map(|id| Writer::default().map(1).str("ack").raw(id.0).take()),
             is_logs: rest.field("fluent_signal").is_none_or(|signal| signal.peek() == Ok(Token::Integer(0))),

@@ -35,6 +35,8 @@ impl Mapping {
     ) -> Result<Record<'a>, String> {
         if !chunk.is_logs {
             return Err("metrics and traces are not supported".to_owned());
+        } else if !chunk.is_tag_utf8 {
+            return Err("the tag is not UTF-8: change it in the sender".to_owned());
         } else if self.topic.is_none() && topic.starts_with("__") {
             return Err("topics that start with __ are internal: change the tag, or set kafka.topic".to_owned());
         } else if entry.0.len() > FRAME_BYTES_MAX {

@@ -26,9 +26,10 @@ impl<'a> Item<'a> {
             Token::Integer(n) => i64::try_from(n).map_or_else(|_| Self::Text(n.to_string().into()), Self::Integer),
             Token::Float(value) if value.is_finite() => Self::Float(value),
             Token::Float(value) => Self::Text(value.to_string().into()),
-            Token::Str(bytes) => Self::Text(String::from_utf8_lossy(bytes)),
-            // Ruby sends text without a declared encoding as `bin`, such as the lines of a file.
-            Token::Bin(bytes) => str::from_utf8(bytes).map_or(Self::Bytes(bytes), |text| Self::Text(text.into())),
+            // Ruby sends text without a declared encoding as `bin`, and older senders send bytes as `str`.
+            Token::Str(bytes) | Token::Bin(bytes) => {
+                str::from_utf8(bytes).map_or(Self::Bytes(bytes), |text| Self::Text(text.into()))
+            }
             token @ Token::Ext(_, bytes) => token.event_time().map_or(Self::Bytes(bytes), Self::Integer),
             Token::Array(length) => Self::Array(length),
             Token::Map(length) => Self::Map(length),
