@@ -72,15 +72,15 @@ def test_each_offset_mode_resumes_after_a_kill(broker, worker, mode, parameters,
 
 
 @pytest.mark.parametrize("failure", [Response(status=503), Response(status=304), Response({"error": "busy"})])
-def test_interrupted_newest_first_scan_loses_no_older_page(broker, worker, failure):
+def test_interrupted_newest_first_scan_neither_loses_nor_repeats_rows(broker, worker, failure):
     respond = paged(range(7, -1, -1))
     with Api(lambda request: failure if request.query else respond(request)) as api:
         worker.create("in", by_timestamp(api) | {NEXT: "/link", "max.retries": 0})
-        broker.consume("rows", 6)
+        wait_until(lambda: sum(bool(request.query) for request in api.requests) >= 2)
         worker.kill_and_restart()
         api.respond = respond
         wait_until(lambda: worker.offsets("in"))
-        assert {row["id"] for row in values(broker, broker.count("rows"))} == set(range(8))
+        assert [row["id"] for row in values(broker, 8)] == [5, 6, 7, 2, 3, 4, 0, 1]
 
 
 @pytest.mark.parametrize("end", [Response(status=404), Response({"error": False, "errors": []})])
@@ -136,5 +136,5 @@ def test_long_scan_stays_within_the_memory_limit(broker, worker):
     with Api(paged(range(LARGE_ROWS), size=2000)) as api:
         settings = {NEXT: "/link", "http.offset.lookback.millis": LARGE_ROWS, "http.timer": "FixedIntervalTimer"}
         worker.create("in", by_timestamp(api) | settings | {"http.timer.interval.millis": 3_600_000})
-        wait_until(lambda: worker.offsets("in"), timeout=1800)
+        wait_until(lambda: "'key'" in str(worker.offsets("in")), timeout=1800)
         assert broker.count("rows") == LARGE_ROWS and worker.peak_memory() < 300 << 20

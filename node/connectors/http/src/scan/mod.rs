@@ -5,7 +5,11 @@
 //!
 //! With timestamps, a scan starts a lookback period before the newest row, because a transaction can commit after one
 //! with a later timestamp. The position remembers the rows in that window, so that only the late ones are produced.
+//!
+//! Unless the pages are ascending, only the end of a scan is a safe offset, so the scan holds its rows until then. If
+//! it must release them earlier, it marks the offset, and an interruption stops the task instead of repeating them.
 
+mod held;
 mod position;
 #[cfg(test)]
 mod tests;
@@ -19,8 +23,9 @@ use tidelog_sdk::Json;
 use crate::page::{Page, Row, hash};
 use crate::template::Variables;
 use crate::time::to_iso;
+use held::Held;
 pub(crate) use position::Position;
-use position::{SEEN_MAX, identity};
+use position::{SEEN_MAX, UNFINISHED, identity};
 
 /// How the position advances.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,6 +131,7 @@ pub(crate) struct Scanner {
     position: Position,
     scan: Scan,
     stored: Json,
+    held: Held,
     /// When the newest timestamp was first received.
     advanced: Instant,
     /// Bad rows do not move the position, so the API can return them again.
@@ -135,7 +141,7 @@ pub(crate) struct Scanner {
 impl Scanner {
     pub(crate) fn new(rules: Rules, position: Position, now: Instant) -> Self {
         let (scan, stored) = (Scan::new(&position), position.to_offset());
-        Self { rules, position, scan, stored, advanced: now, rejected: HashSet::new() }
+        Self { rules, position, scan, stored, held: Held::default(), advanced: now, rejected: HashSet::new() }
     }
 
     /// Returns the variables for the next request.
@@ -224,15 +230,25 @@ impl Scanner {
         let is_safe =
             !has_more || order == Order::Ascending || paging == Paging::LastRow || tracking == Tracking::Count;
         // A row that changes during a scan may keep its place, and so move the position past the remaining pages.
-        let offset = is_safe.then(|| match self.scan.is_ascending || paging == Paging::LastRow {
-            true => self.position.to_offset(),
-            false => self.scan.confirmed.clone(),
-        });
-        let offset = offset.filter(|offset| *offset != self.stored);
+        let steps_back = is_safe && !self.scan.is_ascending && paging != Paging::LastRow;
+        let mut offset = if steps_back { self.scan.confirmed.clone() } else { self.position.to_offset() };
+        let link = if paging == Paging::Link { page.next } else { None };
+        self.held.add(page.rows);
+        // If the rows have not moved the position, every scan produces them again, so an interruption changes nothing.
+        if !is_safe && offset != self.stored {
+            let is_marked = self.stored.get(UNFINISHED).is_some();
+            // After an empty page, the scan may never end.
+            if self.held.is_empty() || (has_rows && !is_marked && !self.held.is_full()) {
+                return Ok(Step { rows: Vec::new(), offset: None, link, pause });
+            }
+            offset = self.stored.clone();
+            offset[UNFINISHED] = "true".into();
+        }
+        let offset = (offset != self.stored).then_some(offset);
         if let Some(offset) = &offset {
             self.stored = offset.clone();
         }
-        Ok(Step { rows: page.rows, offset, link: page.next.filter(|_| paging == Paging::Link), pause })
+        Ok(Step { rows: self.held.take(), offset, link, pause })
     }
 
     fn check_order(&mut self, rows: &[Row]) {

@@ -14,6 +14,8 @@ use crate::template::Variables;
 /// How many rows a position remembers, and how many of them an offset stores. A forgotten row can become a duplicate.
 pub(super) const SEEN_MAX: usize = 500_000;
 const SEEN_STORED_MAX: usize = 500;
+/// The property that an offset has while the topic has rows that a scan from it would produce again.
+pub(super) const UNFINISHED: &str = "scan.unfinished";
 
 #[derive(Clone)]
 pub(crate) struct Position {
@@ -36,6 +38,13 @@ impl Position {
         let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let fields = offset.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
         let mut variables: Variables = fields.map(|(name, value)| (name.clone(), text(value))).collect();
+        if variables.contains_key(UNFINISHED) {
+            return Err(format!(
+                "a long poll of pages that may not be ascending was interrupted, and would repeat its rows: to accept \
+                 that, alter the offset to remove {UNFINISHED}. If the pages are ascending, also set \
+                 http.response.list.order.direction=ASC in castorm's class"
+            ));
+        }
         let time = |text: &String| {
             text.parse::<Timestamp>().map_err(|_| format!("invalid timestamp {text:?}: write 2026-01-31T12:00:00Z"))
         };

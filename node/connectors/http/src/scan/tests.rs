@@ -54,18 +54,33 @@ fn restart_between_equal_timestamps_skips_and_repeats_nothing() {
 }
 
 #[test]
-fn newest_first_scan_stores_its_offset_only_at_the_end() {
+fn newest_first_scan_releases_its_rows_with_its_offset_at_the_end() {
     for order in [Order::Descending, Order::Unknown] {
         let mut fixture = Fixture::new(Paging::Link, order);
         for _ in 0..2 {
             fixture.restart();
-            assert_eq!(fixture.accept(&[(90, 3), (80, 2)], Some("next")), Ok(vec![2, 3]));
+            assert_eq!(fixture.accept(&[(90, 3), (80, 2)], Some("next")), Ok(vec![]));
         }
-        assert_eq!(fixture.accept(&[(20, 1)], None), Ok(vec![1]));
+        assert_eq!(fixture.accept(&[(20, 1)], None), Ok(vec![2, 3, 1]));
         fixture.restart();
         assert_eq!(fixture.since(), 80);
     }
     assert!(Fixture::new(Paging::LastRow, Order::Ascending).accept(&[(90, 3), (80, 2)], Some("next")).is_err());
+}
+
+#[test]
+fn scan_that_releases_rows_early_cannot_restart_until_it_ends() {
+    let many: Vec<(i64, u64)> = (10..50_010).map(|id| (80, id)).collect();
+    for (page, count) in [(&many[..], 50_001), (&[], 1)] {
+        let mut fixture = Fixture::new(Paging::Link, Order::Unknown);
+        assert_eq!(fixture.accept(&[(90, 3)], Some("second")), Ok(vec![]));
+        assert_eq!(fixture.accept(page, Some("third")).unwrap().len(), count);
+        assert_eq!(fixture.accept(&[(30, 2)], Some("last")), Ok(vec![2]));
+        let error = Position::parse(&fixture.scanner.stored, fixture.scanner.rules.tracking).err().unwrap();
+        assert!(error.contains("remove scan.unfinished"), "{error}");
+        assert_eq!(fixture.accept(&[(20, 1)], None), Ok(vec![1]));
+        fixture.restart();
+    }
 }
 
 #[test]
