@@ -84,6 +84,25 @@ def test_exact_values_of_rows_without_keys_are_restored(lake, broker, name):
     assert [it.headers() or [] for it in broker.consume("restored-t", 3)] == [[], exact, exact]
 
 
+@pytest.mark.parametrize("name", ["Parquet", "Json"])
+def test_updates_and_deletes_without_keys_are_applied_or_fail_the_query(lake, broker, name):
+    def event(before, after):
+        row = struct({"a": NUMBER}, True)
+        payload = {"before": before and {"a": before}, "after": after and {"a": after}}
+        return {"value": {"schema": struct({"before": row, "after": row}), "payload": payload}}
+
+    broker.create_topic("t", partitions=2)
+    changes = [(None, 1), (None, 1), (None, 1), (None, 2), (1, 3), (2, None)]
+    broker.produce_records("t", [event(*it) | {"partition": nth % 2} for nth, it in enumerate(changes)])
+    lake.sink(CONVERTERS | {"format.class": f"{name}Format"})
+    lake.wait_for_offsets(6)
+    assert rebuild(lake, name.lower()) == [(1,), (1,), (3,)]
+    broker.produce_records("t", [event(2, None)])
+    lake.wait_for_offsets(7)
+    with pytest.raises(duckdb.Error, match="matches no row"):
+        rebuild(lake, name.lower())
+
+
 def test_parquet_has_types_for_zoned_timestamps_and_numerics(lake):
     numeric = struct({"scale": NUMBER, "value": schema("bytes", False)})
     numeric["name"] = "io.debezium.data.VariableScaleDecimal"
