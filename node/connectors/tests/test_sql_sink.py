@@ -118,8 +118,8 @@ def test_values_are_not_cut_and_a_table_without_rollback_gets_no_duplicates(db, 
     rows = [("a", str(2**64 - 1)), ("long", 1), ("b", -1), ("c", 2**63 + 1), ("d", 2)]
     broker.produce("t", [{"s": s, "n": n} for s, n in rows])
     worker.create("out", db.sink() | SCHEMALESS | DEAD_LETTERS)
-    assert len(reasons(broker, 3)) == 3
-    db.expect("SELECT * FROM t", [("a", 2**64 - 1), ("d", 2)])
+    assert len(reasons(broker, 2)) == 2
+    db.expect("SELECT * FROM t", [("a", 2**64 - 1), ("c", 2**63 + 1), ("d", 2)])
 
 
 @on("postgres")

@@ -212,8 +212,10 @@ impl Converter<'_> {
                 Cell::Number(digits.clone())
             }
             (_, ColumnType::Integer(_)) => Cell::number(integer(&item.to_text())?),
-            // The converter has turned an integer beyond 64 bits into the nearest double.
-            (Item::Number(digits), ColumnType::Decimal(Some((_, 0)))) => Cell::number(integer(digits)?),
+            // A large double may be only the nearest one to the integer that was meant.
+            (Item::Number(digits), ColumnType::Decimal(Some((_, 0)))) if digits.contains(['.', 'e', 'E']) => {
+                Cell::number(integer(digits)?)
+            }
             (Item::Number(digits), _) => Cell::Number(digits.clone()),
             (_, ColumnType::Decimal(_) | ColumnType::Float64) if item.to_text().parse::<f64>().is_err() => {
                 return Err(format!("{:.40} is not a number", item.to_text()));

@@ -52,6 +52,14 @@ fn decimals_without_a_schema_are_not_guessed() {
 }
 
 #[test]
+fn integer_beyond_64_bits_fits_a_decimal_but_no_bigint() {
+    let number = || json!(1_u64 << 63);
+    assert_eq!(convert(number(), None, &T::Decimal(Some((20, 0))), false).unwrap(), "9223372036854775808");
+    assert!(convert(number(), None, &T::Integer(64), false).unwrap_err().contains("at most 64 bits"));
+    assert!(convert(json!(1e19), None, &T::Decimal(Some((20, 0))), false).is_err());
+}
+
+#[test]
 fn values_that_do_not_fit_are_errors() {
     for (value, column) in [
         (json!(1.5), T::Integer(64)),
