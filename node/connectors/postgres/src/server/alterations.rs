@@ -47,7 +47,10 @@ pub(super) fn update_shapes<'a>(survey: &'a Survey, settings: &Settings, state: 
             let is_unread = state.first.iter().any(|it| it.oid == table.oid && it.position.is_none());
             // A migration may create a table, and then its key.
             let is_unused = before.key == 0 && leaves.iter().all(|leaf| leaf.is_unused);
-            if let Some(alteration) = shape.compare(before, &filled).filter(|_| !is_unread && !is_unused) {
+            if let Some(alteration) = shape.compare(before, &filled)
+                && !is_unread
+                && !is_unused
+            {
                 needs.extend(need(survey, settings, table, alteration)?);
             }
             shape.inherit(before);
