@@ -1,8 +1,9 @@
 //! Reads, alters and resets connector offsets for the REST API (KIP-875).
 //!
 //! Sink offsets are stored in consumer groups, which this module accesses through a dedicated Kafka client. It passes
-//! changes of source offsets on to the part of the worker that stores them. Offsets are never changed while a task of the
-//! connector may still be running, and every request gets a response within 90 seconds.
+//! changes of source offsets on to the part of the worker that stores them, and likewise the reset of a sink's history.
+//! Offsets are never changed while a task of the connector may still be running, and every request gets a response within
+//! 90 seconds.
 
 use std::collections::VecDeque;
 
@@ -13,6 +14,7 @@ use super::cluster_id::{self, ClusterId};
 use super::connectors::{Connectors, TargetState};
 use super::overrides::sink_group;
 use super::pause::{self, PauseCheck};
+use super::task::history_key;
 use super::{SourceOffset, SourceOffsets, SourcePartition};
 use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
 use crate::collections::SharedSort;
@@ -138,7 +140,7 @@ impl PendingRequest {
             // A consumer group that does not exist has no offsets to reset.
             Ok(_) | Err(Failure::Definite { error: ErrorCode::GroupIdNotFound, .. }) => {
                 self.steps.pop_front();
-                self.steps.is_empty().then(|| self.success_response())
+                if self.steps.is_empty() { self.finish() } else { None }
             }
             Err(Failure::Definite {
                 error: ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup | ErrorCode::GroupSubscribedToTopic,
@@ -157,6 +159,24 @@ impl PendingRequest {
                 Some(RestResponse::error(500, format!("cannot read or modify the offsets of {group}: {failure}")))
             }
         }
+    }
+
+    /// Returns the response after the last operation, unless the request goes on to delete from the sink's history. The
+    /// sink would otherwise take a reset for the loss of its offsets.
+    fn finish(&mut self) -> Option<RestResponse> {
+        let mut deletions = Vec::new();
+        if let OffsetRequest::SetSink(Some(partitions)) = &self.kind {
+            for (topic, partition, _) in partitions.iter().filter(|(.., at)| at.is_none()) {
+                deletions.push((history_key(&self.group, topic, *partition), None));
+            }
+        }
+        self.kind = match self.kind {
+            OffsetRequest::SetSink(None) => OffsetRequest::SetSource(None),
+            _ if deletions.is_empty() => return Some(self.success_response()),
+            _ => OffsetRequest::SetSource(Some(deletions)),
+        };
+        self.started_at = None;
+        None
     }
 
     /// Returns whether an operation is waiting to be sent at [`Self::next_at`].

@@ -31,7 +31,7 @@ pub(super) struct Setup {
     step: Step,
     call: Option<CallId>,
     next_at: Instant,
-    id: TopicId,
+    pub(super) id: TopicId,
     partitions: usize,
     /// The topic's `delete.retention.ms`, once its configs have been checked.
     pub(super) tombstone_retention: Option<Duration>,

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::restored::RestoredCluster;
 use tidelog_protocol::time::{Duration, Instant, Timestamp};
@@ -134,6 +135,12 @@ impl Table {
     /// Returns the topic's name.
     pub fn name(&self) -> &str {
         &self.setup.topic.name
+    }
+
+    /// Returns the topic's id, which is zero until the brokers have reported one.
+    #[doc(hidden)]
+    pub fn topic_id(&self) -> TopicId {
+        self.setup.id
     }
 
     /// Returns the topic's cluster if that was restored from a backup. This is known before any record is read.

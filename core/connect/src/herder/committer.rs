@@ -94,7 +94,7 @@ impl Committer {
         }
     }
 
-    /// Queues a commit. The task must have no other.
+    /// Queues a commit. A source must have no other, because commits may change their order.
     pub(super) fn submit(&mut self, commit: Commit) {
         self.queue.push_back(commit);
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::Cluster;
 use super::committer::{Commit, Waiter};
-use super::records::{Assignment, AssignmentState, assignments_of_all};
+use super::records::{Assignment, AssignmentState, assignments_of_all, offsets_topic_id};
 use super::resolver::Resolver;
 use super::source_offsets::Read;
 use crate::api::WorkerEffect;
@@ -366,9 +366,6 @@ impl Confirmation {
         if !cluster.store.table.has_reached(self.assignment) {
             return Ok(None);
         }
-        if connector.is_sink() {
-            return Ok(Some((Vec::new(), StoredOffsets::new(&cluster.config.group, &task.connector))));
-        }
         if self.offsets.is_none() && !cluster.committer.is_pending(task) {
             // Another task's open transaction can keep committed offsets above the last stable offset.
             let end =
@@ -376,7 +373,22 @@ impl Confirmation {
             self.offsets = Some(cluster.offsets.read(connector, end, &mut cluster.links, out));
         }
         let Some(read) = &self.offsets else { return Ok(None) };
-        Ok(cluster.offsets.is_complete(read)?.then(|| (read.topics(), cluster.offsets.result(read))))
+        if !cluster.offsets.is_complete(read)? {
+            return Ok(None);
+        }
+        let offsets = cluster.offsets.result(read);
+        let topic = cluster.offsets.shared();
+        let former_id = offsets_topic_id(&cluster.store.table, &task.connector);
+        let is_recreated = former_id.is_some_and(|id| id != topic.topic_id().to_string());
+        // A topic that was restored under a new id has the offsets.
+        if is_recreated && !connector.is_sink() && offsets.to_vec().is_empty() {
+            return Err(format!(
+                "topic {} was created again and has no offsets of this source, which would repeat or miss records. \
+                 Restore the topic's contents and restart the task, or stop the connector and alter or reset its offsets",
+                topic.name()
+            ));
+        }
+        Ok(Some((read.topics(), offsets)))
     }
 
     /// Updates the description of the delay if that is due. Returns whether it has changed.

@@ -19,6 +19,7 @@ const TARGET_STATE: &str = "target-state-";
 const COMMIT: &str = "commit-";
 const LOGGER: &str = "logger-cluster-";
 const ASSIGNMENT: &str = "tidelog-assignment-";
+const OFFSETS_TOPIC: &str = "tidelog-offsets-topic-";
 const CLUSTER: &str = "tidelog-cluster";
 /// The starts of all keys that either kind of worker writes.
 const PREFIXES: [&str; 9] = [
@@ -194,8 +195,17 @@ pub(super) fn adopt_connector(table: &Table, name: &str, layout: &Layout) -> [Up
     put_connector(name, record["properties"].clone(), layout)
 }
 
-pub(super) fn remove_connector(name: &str) -> [Update; 2] {
-    [(format!("{CONNECTOR}{name}"), None), (format!("{TARGET_STATE}{name}"), None)]
+pub(super) fn remove_connector(name: &str) -> [Update; 3] {
+    [CONNECTOR, TARGET_STATE, OFFSETS_TOPIC].map(|prefix| (format!("{prefix}{name}"), None))
+}
+
+/// Returns the id that the workers' offsets topic had when the source first ran, or when its offsets were last altered.
+pub(super) fn offsets_topic_id(table: &Table, name: &str) -> Option<String> {
+    value(table, &format!("{OFFSETS_TOPIC}{name}"))?["id"].as_str().map(str::to_owned)
+}
+
+pub(super) fn set_offsets_topic_id(name: &str, offsets: &Table) -> Update {
+    (format!("{OFFSETS_TOPIC}{name}"), Some(json!({ "id": offsets.topic_id().to_string() })))
 }
 
 pub(super) fn set_target(name: &str, target: TargetState) -> Update {

@@ -91,9 +91,7 @@ impl Herder {
         self.add_requests(now, &mut batch, connectors, out);
         self.add_connectors(&mut batch, connectors);
         if assigns {
-            let changes = self.leader.plan(now, self.cluster.view(connectors)).into_iter();
-            let changes = changes.filter(|(task, _)| !batch.touched.contains(&task.connector));
-            batch.add(None, changes.map(|(task, change)| records::set_assignment(&task, change)).collect::<Vec<_>>());
+            self.add_assignments(now, &mut batch, connectors);
         }
         let released = self.releases().map(|(task, it)| (task, it.with_state(AssignmentState::Released)));
         batch.add(None, released.map(|(task, assignment)| records::set_assignment(task, Some(assignment))));
@@ -102,6 +100,23 @@ impl Herder {
         }
         self.cluster.marker.write(now, &mut self.cluster.store, &batch.updates);
         self.causes = batch.causes;
+    }
+
+    /// Adds the leader's changes, and the id of the offsets topic for each source that gets its first task.
+    fn add_assignments(&mut self, now: Instant, batch: &mut Batch, connectors: &Connectors) {
+        let mut sources = BTreeSet::new();
+        for (task, change) in self.leader.plan(now, self.cluster.view(connectors)) {
+            if batch.touched.contains(&task.connector) {
+                continue;
+            }
+            if change.as_ref().is_some_and(|it| it.state == AssignmentState::Assigned && it.transactional_id.is_some())
+                && records::offsets_topic_id(&self.cluster.store.table, &task.connector).is_none()
+                && sources.insert(task.connector.clone())
+            {
+                batch.add(None, [records::set_offsets_topic_id(&task.connector, self.cluster.offsets.shared())]);
+            }
+            batch.add(None, [records::set_assignment(&task, change)]);
+        }
     }
 
     fn add_requests(
@@ -141,7 +156,10 @@ impl Herder {
             }
         }
         let locks = self.offset_requests.locks(&self.cluster, |connector| batch.claim(connector));
-        batch.add(None, locks.into_iter().map(|(task, lock)| records::set_assignment(&task, Some(lock))));
+        for (task, lock) in locks {
+            let topic_id = records::set_offsets_topic_id(&task.connector, self.cluster.offsets.shared());
+            batch.add(None, [topic_id, records::set_assignment(&task, Some(lock))]);
+        }
     }
 
     pub(super) fn on_written(&mut self, written: &Written, out: &mut Vec<WorkerEffect>) {

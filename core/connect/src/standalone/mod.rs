@@ -1,7 +1,7 @@
 //! The part of a worker that runs all tasks itself, and stores their source offsets in a file.
 //!
 //! Tasks of a new configuration start only after all tasks of the old one have stopped, because both could read the
-//! same data. A task also does not start while its connector's offsets are being saved: it would resume from offsets
+//! same data. A source also does not start while its connector's offsets are being saved: it would resume from offsets
 //! that are not durable, and would mistake the save's acknowledgement for one of its own.
 
 mod recovery;
@@ -243,7 +243,7 @@ impl Standalone {
         if missing.is_empty() || connectors.live(name).any(|(_, version, _)| version != connector.version) {
             return;
         }
-        if self.offset_writer.has_unsaved_offsets(name) {
+        if !connector.is_sink() && self.offset_writer.has_unsaved_offsets(name) {
             self.awaiting_save.push(name.to_owned());
             return;
         }

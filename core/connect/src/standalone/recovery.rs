@@ -148,7 +148,7 @@ impl Recovery {
         }
     }
 
-    /// Restarts the tasks that commit to a topic which is gone. Their next attempts create it again.
+    /// Restarts the tasks that commit to a topic which is gone. Their next attempts fail if they had committed any.
     fn on_loss(&mut self, connectors: &mut Connectors, changed: &mut Changed, out: &mut Vec<WorkerEffect>) {
         self.close(out);
         let text = format!("topic {} was deleted or truncated: restarting the sources that use it", self.spec.name);
@@ -175,7 +175,6 @@ impl Recovery {
             return Some(read);
         }
         let loss = if is_complete { read.merge(topic, writer) } else { None };
-        out.extend(loss.iter().map(|text| WorkerEffect::Warning(format!("connector {}: {text}", read.connector))));
         let name = &read.connector;
         match (read.purpose, refusal) {
             (Purpose::Confirm(task, attempt), Some(why)) => {
@@ -188,8 +187,11 @@ impl Recovery {
                 return Some(read);
             }
             (Purpose::Confirm(task, attempt), None) => {
-                connectors.set_progress(&task, &loss.unwrap_or_default());
-                self.confirm(now, task, attempt, writer, out);
+                connectors.set_progress(&task, "");
+                match loss {
+                    Some(why) => out.push(WorkerEffect::Task(task, ToTask::OffsetsLost { attempt, why })),
+                    None => self.confirm(now, task, attempt, writer, out),
+                }
             }
             (Purpose::Show(id), _) => {
                 let answer = source_offsets_response(writer.offsets().of(name));
@@ -240,7 +242,8 @@ impl Recovery {
 }
 
 impl Read {
-    /// Copies the topic's offsets to the file. Returns a message if the topic has lost offsets.
+    /// Copies the topic's offsets to the file. Returns an error if the topic has lost offsets, because the file may then
+    /// be behind the records, or ahead of them. An operator's change of the offsets ends the epoch, and thus the error.
     fn merge(&self, topic: &Topic, writer: &mut OffsetWriter) -> Option<String> {
         let epoch = self.epoch.as_deref()?;
         if writer.offsets().epoch(&self.connector) != Some(epoch) {
@@ -257,11 +260,10 @@ impl Read {
         if self.copies.iter().all(|(partition, _)| committed.get(partition).is_some()) {
             return None;
         }
-        writer.set_epoch(&self.connector, None);
         Some(format!(
-            "topic {} lacks offsets that this source has committed, so it was deleted or this is another cluster. The \
-             source continues from the offsets file, which repeats its last records if the worker had crashed. To read \
-             all records again, reset its offsets",
+            "topic {} lacks offsets that this source has committed, so it was deleted or this is another cluster. Restore \
+             the topic, or stop the connector and reset its offsets to read all records again. To continue from the \
+             offsets file, which repeats the last records if the worker had crashed, alter them to those that it shows",
             topic.shared().name()
         ))
     }

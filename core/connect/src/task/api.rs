@@ -114,6 +114,13 @@ pub enum ToTask {
         /// The reason.
         why: String,
     },
+    /// The reply to [`FromTask::Confirm`] if that topic has lost the connector's offsets. The attempt fails.
+    OffsetsLost {
+        /// The attempt that asked.
+        attempt: u32,
+        /// The error.
+        why: String,
+    },
 }
 
 /// How a task commits whose attempts the worker confirms. Only the worker and the task look inside.
@@ -144,7 +151,7 @@ pub(crate) struct ExactlyOnce {
 pub enum FromTask {
     /// The task's state has changed.
     Is(State),
-    /// Requests that source offsets be stored.
+    /// Requests that source offsets be stored, or the partitions that a sink has read.
     Save {
         /// The current attempt, echoed in [`ToTask::Saved`].
         attempt: u32,

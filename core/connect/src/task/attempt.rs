@@ -67,7 +67,7 @@ pub(super) struct Attempt {
     /// Whether the attempt ends if the brokers have no transaction coordinator, and since when they have had none.
     doubts_coordinator: bool,
     no_coordinator_since: Option<Instant>,
-    /// The offsets to open the connector with, until it is launched.
+    /// A source's offsets or a sink's history, until the connector is launched.
     start_offsets: Option<SourceOffsets>,
     is_exactly_once: bool,
     writes: Writes,
@@ -162,7 +162,10 @@ impl Attempt {
             }
             Some(Prerequisite::Confirm) => out.push(TaskEffect::Worker(FromTask::Confirm { attempt })),
             None => {
-                let offsets = self.start_offsets.take().unwrap_or_default();
+                let mut offsets = self.start_offsets.take().unwrap_or_default();
+                if let Flow::Sink(sink) = &mut self.flow {
+                    sink.continuity.history.load(std::mem::take(&mut offsets));
+                }
                 out.push(TaskEffect::Launch { attempt });
                 let message = ToConnector::Open { offsets, is_exactly_once: self.is_exactly_once };
                 out.push(TaskEffect::Connector { attempt, message });
@@ -173,8 +176,8 @@ impl Attempt {
 
     pub(super) fn on_confirmed(&mut self, offsets: StoredOffsets, out: &mut Vec<TaskEffect>) {
         if let Some(Prerequisite::Confirm) = self.prerequisites.first() {
+            self.start_offsets = Some(offsets.to_vec());
             if let Flow::Source(source) = &mut self.flow {
-                self.start_offsets = Some(offsets.to_vec());
                 source.set_stored_offsets(offsets);
             }
             self.prerequisites.remove(0);
@@ -258,6 +261,7 @@ impl Attempt {
             self.flow.registry_mut().send_requests(self.number, out);
         }
         self.check_stall(now.mono, &mut actions);
+        self.report_continuity(&mut actions);
         self.report_activity(&mut actions);
         self.report_progress(now.mono, &mut actions);
         for message in actions.connector {
@@ -330,6 +334,19 @@ impl Attempt {
         let progress = self.is_progress_stale.then_some(self.progress_text_at);
         let flow = if self.is_launched() { self.flow.deadline() } else { None };
         [self.link.deadline(), registry.deadline(), check, progress, flow].into_iter().flatten().min()
+    }
+
+    /// Passes a sink's warning and the additions to its history on to the worker.
+    fn report_continuity(&mut self, actions: &mut Actions) {
+        let Flow::Sink(sink) = &mut self.flow else { return };
+        let positions = std::mem::take(&mut sink.continuity.history.unsaved);
+        if !positions.is_empty() {
+            actions.worker.push(FromTask::Save { attempt: self.number, through: 0, positions });
+        }
+        if let Some(caveat) = sink.take_caveat() {
+            self.show_caveat(&caveat);
+            actions.worker.push(FromTask::Warning(caveat));
+        }
     }
 
     /// Reports the metrics and the active topics to the worker if they have changed.

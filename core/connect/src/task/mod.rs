@@ -48,6 +48,7 @@ pub use api::{FromTask, Ownership, State, TaskEffect, TaskInput, TaskSpec, ToTas
 use attempt::{Attempt, Flow};
 pub use metrics::{TaskMetrics, TaskStatus};
 use restarts::Restarts;
+pub(crate) use sink::history_key;
 
 /// How long an attempt outlasts its lease. Ending it frees what the connector holds in the external system.
 const SUSPENSION_MAX: Duration = Duration::from_secs(30);
@@ -132,7 +133,7 @@ pub struct Task {
     ownership: Option<Ownership>,
     /// Why a source that could deliver exactly once does not.
     caveat: Option<String>,
-    /// The durable source offsets, keyed by the JSON of the source partition.
+    /// The durable source offsets or a sink's history, keyed by the JSON of the source partition.
     offsets: BTreeMap<String, (SourcePartition, SourceOffset)>,
     /// The state to enter once the current attempt has closed, and the deadline for closing it.
     goal: Goal,
@@ -248,6 +249,9 @@ impl Task {
             TaskInput::Worker(ToTask::Refused { attempt, why }) => {
                 result = if self.attempt(attempt).is_some() { Err(End::Refused(why)) } else { Ok(()) };
             }
+            TaskInput::Worker(ToTask::OffsetsLost { attempt, why }) => {
+                result = if self.attempt(attempt).is_some() { Err(End::Failed(Class::Data, why)) } else { Ok(()) };
+            }
             TaskInput::Worker(ToTask::Start(positions)) => {
                 self.store_offsets(positions);
                 self.launch(now, out);
@@ -341,7 +345,7 @@ impl Task {
 
     fn launch(&mut self, now: Now, out: &mut Vec<TaskEffect>) {
         self.attempts += 1;
-        let offsets = if self.spec.builtin.is_sink() { Vec::new() } else { self.offsets.values().cloned().collect() };
+        let offsets = self.offsets.values().cloned().collect();
         let mut attempt = Attempt::new((now.mono, self.attempts), &self.spec, self.ownership.as_ref(), offsets, out);
         if let Some(caveat) = &self.caveat {
             attempt.show_caveat(caveat);
@@ -399,6 +403,9 @@ impl Task {
         let Phase::Active(mut attempt) = std::mem::replace(&mut self.phase, Phase::Idle) else { return None };
         attempt.link.client.take_reached(&mut self.reached);
         attempt.end(out);
+        if let Flow::Sink(sink) = &attempt.flow {
+            self.store_offsets(sink.continuity.history.to_vec());
+        }
         self.has_produced |= matches!(&attempt.flow, Flow::Source(source) if source.probation.is_over);
         Some(now.mono.since(attempt.started_at))
     }

@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 use tidelog_client::{Offset, Operation, Record};
 use tidelog_connect::builtin::Builtin;
 use tidelog_connect::builtin::connector::{Connector, ConnectorTask};
-use tidelog_connect::{State, TaskInput, ToTask};
+use tidelog_connect::{FromTask, State, TaskInput, ToTask};
 use tidelog_protocol::time::Duration;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::ToConnector;
@@ -144,6 +144,16 @@ fn sink_stops_if_compaction_may_have_removed_tombstones() {
     stop(&mut world);
     admin.ok(&mut world.cluster, alter_offset(1));
     assert_eq!(resume(&mut world, &defaults()).last(), Some(&4));
+}
+
+#[test]
+fn sink_that_cannot_check_for_missed_tombstones_says_what_to_grant() {
+    let (mut world, _) = compacted_world("5000", 4);
+    world.denies_configs = true;
+    assert_eq!(resume(&mut world, &defaults()).last(), Some(&4));
+    let messages = &world.tasks[0].messages;
+    let names_right = |it: &FromTask| matches!(it, FromTask::Progress(text) if text.contains("Grant DescribeConfigs"));
+    assert!(messages.iter().any(names_right), "{messages:?}");
 }
 
 #[test]

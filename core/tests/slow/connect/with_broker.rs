@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 use tidelog_connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask, WorkerEffect};
 use tidelog_protocol::id::{ConnId, NodeId, RequestId};
-use tidelog_protocol::kafka::{FrameReader, RequestBody, decode_request};
+use tidelog_protocol::kafka::{ErrorCode, FrameReader, RequestBody, ResponseBody, decode_request};
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_spi::contract::{FromConnector, Refused, ToConnector};
 
@@ -52,6 +52,8 @@ pub(super) struct World {
     pub(super) states: Option<Vec<State>>,
     /// How far the tasks' wall clock is ahead of the broker's.
     pub(super) clock_ahead_ms: i64,
+    /// Whether the tasks lack the right DescribeConfigs.
+    pub(super) denies_configs: bool,
 }
 
 /// Both tasks of a sink with these settings.
@@ -108,7 +110,16 @@ impl World {
         let conn = cluster.open(NODE, 1);
         assert_eq!(cluster.create(NODE, conn, ("t", 2, 1), &[]), 0);
         let tasks = tasks(more);
-        Self { cluster, tasks, conns: 1, asked: BTreeMap::new(), away: false, states: None, clock_ahead_ms: 0 }
+        Self {
+            cluster,
+            tasks,
+            conns: 1,
+            asked: BTreeMap::new(),
+            away: false,
+            states: None,
+            clock_ahead_ms: 0,
+            denies_configs: false,
+        }
     }
 
     pub(super) fn step(&mut self, nth: usize, input: TaskInput) {
@@ -199,6 +210,9 @@ impl World {
             let answers = std::mem::take(&mut self.cluster.answers);
             for (_, name, mut response) in answers.into_iter().filter(|(_, name, _)| *name != ConnId(1)) {
                 response.correlation_id = self.asked.remove(&(name, response.correlation_id)).expect("it was asked");
+                if let (ResponseBody::DescribeConfigs(body), true) = (&mut response.body, self.denies_configs) {
+                    body.results[0].error_code = ErrorCode::TopicAuthorizationFailed.code();
+                }
                 let bytes = joined(response.encode()).freeze();
                 // One that has ended hears nothing.
                 let nth = self.tasks.iter().position(|running| running.streams.contains_key(&name));

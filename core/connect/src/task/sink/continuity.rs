@@ -1,7 +1,7 @@
 //! Makes sure that a sink continues where it has left off, across attempts and workers.
 //!
 //! - A sink commits where it starts in each partition, so that even an idle one has an offset at which a later gap shows.
-//! - Each commit has a [`Checkpoint`].
+//! - Each commit has a [`Checkpoint`], and the [`History`] shows whether the group has lost an offset.
 //! - The result of a poll is held until it is known to hide no [missed tombstones](super::losses), and until the group
 //!   has the first offset of each partition, and the generation with which a connector will store its positions.
 //!
@@ -14,6 +14,7 @@ use tidelog_spi::contract::{Class, ToConnector, TopicPartition};
 
 use super::batches::is_in;
 use super::checkpoint::Checkpoint;
+use super::history::{History, Read};
 use super::losses::{Compacted, Tombstones};
 use super::offsets::{SinkOffsets, partition_of};
 use crate::client::{Client, Consumed, LastFetch, OffsetToCommit, Progress};
@@ -26,6 +27,17 @@ const REFRESH_MS: i64 = 60_000;
 
 /// The records and the positions that a poll has returned.
 pub(super) type Polled = (Vec<Consumed>, Vec<Progress>);
+
+/// What may keep a sink from reading a partition.
+#[derive(Debug)]
+pub(super) enum Break {
+    /// This position is out of range.
+    OutOfRange(i64),
+    /// The sink has read the partition, but the group has no offset in it.
+    OffsetLost,
+    /// The sink has read a former topic of this name, so it needs the new one from offset 0.
+    Recreated,
+}
 
 /// The progress of the commit that must precede the first record of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,6 +125,7 @@ pub(in crate::task) struct Continuity {
     /// Makes the generations of two workers differ even if their clocks agree.
     seed: u64,
     partitions: BTreeMap<TopicPartition, Partition>,
+    pub(in crate::task) history: History,
     pub(super) tombstones: Tombstones,
     pub(super) held: Option<Polled>,
     /// The metadata for the commit that is about to start.
@@ -120,28 +133,37 @@ pub(in crate::task) struct Continuity {
 }
 
 impl Continuity {
-    pub(super) fn new(spec: &TaskSpec) -> Self {
+    pub(super) fn new(spec: &TaskSpec, group: &str) -> Self {
         Self {
             stops_at_losses: !spec.overrides.has_offset_reset(),
             stores_positions: spec.builtin.connector().stores_positions(),
             seed: spec.client.seed,
             partitions: BTreeMap::new(),
+            history: History::new(group),
             tombstones: Tombstones::default(),
             held: None,
             metadata: None,
         }
     }
 
-    /// Follows the consumer's assignment. Returns a position that is out of range, if the sink must stop at it.
-    pub(super) fn follow(&mut self, now: Now, client: &mut Client) -> Option<(TopicPartition, i64)> {
+    /// Follows the consumer's assignment. Returns the partitions in which the sink may have missed records.
+    pub(super) fn follow(&mut self, now: Now, client: &mut Client) -> Vec<(TopicPartition, Break)> {
+        let mut breaks = Vec::new();
         if !self.stops_at_losses && !self.stores_positions {
-            return None;
+            return breaks;
         }
         for ((topic, partition), start) in client.take_partition_starts() {
             let place = TopicPartition { topic: topic.into(), partition };
             if let Some((records, progress)) = &mut self.held {
                 records.retain(|record| !is_in(record, &place));
                 progress.retain(|at| partition_of(at) != place);
+            }
+            if self.stops_at_losses && start.committed.is_none() {
+                match self.history.get(&place, start.topic_id) {
+                    Read::Nothing => {}
+                    Read::ThisTopic => breaks.push((place.clone(), Break::OffsetLost)),
+                    Read::FormerTopic => breaks.push((place.clone(), Break::Recreated)),
+                }
             }
             let stored = start.committed.as_ref().and_then(Checkpoint::parse);
             let generation = self.seed.wrapping_add_signed(now.wall.0 << 16);
@@ -166,11 +188,12 @@ impl Continuity {
             let Some(known) = self.partitions.get_mut(&place) else { continue };
             // Retention may overtake a new sink before its first fetch, which then has missed nothing.
             if self.stops_at_losses && (known.start.is_some() || known.position.is_some()) {
-                return Some((place, position.0));
+                breaks.push((place, Break::OutOfRange(position.0)));
+            } else {
+                known.abandoned = Some(position.0);
             }
-            known.abandoned = Some(position.0);
         }
-        None
+        breaks
     }
 
     pub(super) fn on_truncated(&mut self, place: &TopicPartition) {
@@ -224,6 +247,9 @@ impl Continuity {
                 Stage::New | Stage::Committing => return None,
                 Stage::Committed => known.stage = Stage::Announced,
                 Stage::Announced => continue,
+            }
+            if self.stops_at_losses {
+                self.history.add(place, known.topic_id);
             }
             if !self.stores_positions {
                 continue;

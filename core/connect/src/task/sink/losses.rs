@@ -1,4 +1,5 @@
-//! The losses at which a sink stops: records that retention has deleted, and tombstones that compaction has removed.
+//! The losses at which a sink stops: its group's offsets, records that retention has deleted, and tombstones that
+//! compaction has removed.
 //!
 //! The cleaner keeps a tombstone for `delete.retention.ms` after it has first seen it. A sink may therefore have missed
 //! one only if it finds compacted records that were appended longer ago than that.
@@ -39,6 +40,17 @@ pub(super) fn out_of_range(place: &TopicPartition, position: i64, log_start: Opt
     End::Failed(Class::Data, format!("{why}. {ACCEPT_ALL}"))
 }
 
+/// Builds the failure for a partition that the sink has read, but in which its group has no offset.
+pub(super) fn offset_lost(group: &str, place: &TopicPartition) -> End {
+    let TopicPartition { topic, partition } = place;
+    let why = format!(
+        "the offset of group {group} in {topic}-{partition} has expired or was deleted, so the sink would repeat or miss \
+         records. Stop the connector, and alter its offset in that partition to continue there, or reset its offsets \
+         through the REST API to start again. {ACCEPT_ALL}"
+    );
+    End::Failed(Class::Data, why)
+}
+
 /// Compacted records that a sink has found.
 #[derive(Debug)]
 pub(super) struct Compacted {
@@ -55,6 +67,8 @@ pub(super) struct Tombstones {
     pub(super) undecided: Vec<Compacted>,
     /// When the configs of each topic were read, and its `delete.retention.ms` if it is compacted.
     retentions: BTreeMap<Arc<str>, (Instant, Option<i64>)>,
+    /// Says that a topic cannot be checked, until the attempt has reported it.
+    pub(super) caveat: Option<String>,
 }
 
 impl Tombstones {
@@ -96,7 +110,14 @@ impl Tombstones {
             Err(failure) if class(&failure) == Class::Retriable => {
                 return Err(End::Failed(Class::Retriable, format!("cannot read the configs of {topic}: {failure}")));
             }
-            // A sink does not need the right to describe configs.
+            // A sink keeps running without the right to describe configs.
+            Err(failure) if !self.retentions.contains_key(&topic) => {
+                self.caveat = Some(format!(
+                    "missed deletes in {topic} go unnoticed. Grant DescribeConfigs on that topic; then restart the task. \
+                     Cause: {failure}"
+                ));
+                None
+            }
             _ => None,
         };
         self.retentions.insert(topic, (now, retention));

@@ -7,6 +7,7 @@
 mod batches;
 mod checkpoint;
 mod continuity;
+mod history;
 mod idle_polls;
 mod losses;
 mod offsets;
@@ -32,7 +33,8 @@ use crate::mutants::{Mutant, Mutants};
 use crate::overrides::sink_group;
 use crate::time::{Duration, Instant, Now};
 use batches::{Batch, Batches, bad_record, dead_letter, is_in, origin};
-use continuity::Continuity;
+use continuity::{Break, Continuity};
+pub(crate) use history::history_key;
 use idle_polls::IdlePolls;
 use offsets::{NextOffsets, SinkOffsets, partition_of};
 use own_flush::OwnFlush;
@@ -65,6 +67,8 @@ enum Call {
     DescribeConfigs(Arc<str>),
     /// Looks up the log start, to explain why this position is out of range.
     LogStart(TopicPartition, i64),
+    /// Looks up the log start of a recreated topic. No record is taken and no offset is committed meanwhile.
+    NewLogStart(TopicPartition),
     Leave,
 }
 
@@ -130,6 +134,7 @@ impl Sink {
         }
         Self {
             mutants: spec.client.mutants,
+            continuity: Continuity::new(spec, &group.group),
             group,
             isolation_level: spec.overrides.isolation_level(),
             topics: Topics::new(spec),
@@ -146,7 +151,6 @@ impl Sink {
             idle_polls: IdlePolls::default(),
             batch_max: spec.overrides.max_put_records(spec.builtin.max_put_records()),
             offsets: SinkOffsets::default(),
-            continuity: Continuity::new(spec),
             own_flush: spec.builtin.connector().flushes_itself().then(OwnFlush::default),
             last_put: 0,
             polled: false,
@@ -286,9 +290,15 @@ impl Sink {
             (Call::LogStart(place, position), Ok(Outcome::Offset { offset, .. })) => {
                 self.pending_failure = Some(losses::out_of_range(&place, position, offset.map(|it| it.0)));
             }
+            (Call::NewLogStart(place), Ok(Outcome::Offset { offset: Some(start), .. })) if start.0 > 0 => {
+                self.offsets.forget(&place);
+                self.pending_failure.get_or_insert(losses::out_of_range(&place, 0, Some(start.0)));
+            }
             (_, Ok(_)) | (Call::LogStart(..), Err(_)) => {}
             (Call::Subscribe | Call::Poll | Call::IdlePoll, Err(_)) if self.closing => {}
-            (Call::Unread, Err(failure)) => return Err(End::Failed(Class::Retriable, failure.to_string())),
+            (Call::Unread | Call::NewLogStart(_), Err(failure)) => {
+                return Err(End::Failed(Class::Retriable, failure.to_string()));
+            }
             (Call::SetIsolationLevel | Call::Subscribe | Call::Poll | Call::IdlePoll, Err(failure)) => {
                 return Err(End::Failed(class(&failure), failure.to_string()));
             }
@@ -314,7 +324,9 @@ impl Sink {
         if self.pending_failure.is_some() {
             self.continuity.held = None;
         }
-        if self.continuity.held.is_none() || self.calls.values().any(|call| matches!(call, Call::DescribeConfigs(_))) {
+        let is_checking =
+            self.calls.values().any(|call| matches!(call, Call::DescribeConfigs(_) | Call::NewLogStart(_)));
+        if self.continuity.held.is_none() || is_checking {
             return;
         }
         match self.continuity.tombstones.decide(now) {
@@ -350,14 +362,10 @@ impl Sink {
     /// The offsets of an attempt and its connector cannot move back, so it ends if it has read a truncated partition.
     /// The next one starts at the committed offset, whose leader epoch reveals the truncation before any record is read.
     pub(super) fn follow_consumer(&mut self, now: Now, client: &mut Client, actions: &mut Actions) -> Result<(), End> {
-        if let Some((place, position)) = self.continuity.follow(now, client)
-            && self.pending_failure.is_none()
-            && !self.closing
-        {
-            self.pending_failure = Some(losses::out_of_range(&place, position, None));
-            let topic = place.topic.to_string();
-            let lookup = Operation::ListOffsets { topic, partition: place.partition, at: OffsetSpec::Earliest };
-            self.call(Call::LogStart(place, position), lookup, actions);
+        for (place, cause) in self.continuity.follow(now, client) {
+            if self.pending_failure.is_none() && !self.closing {
+                self.on_break(place, cause, actions);
+            }
         }
         let truncations = client.take_truncations();
         actions.worker.extend(truncations.iter().map(|it| FromTask::Warning(it.warning())));
@@ -372,6 +380,24 @@ impl Sink {
             self.continuity.on_truncated(&place);
         }
         Ok(())
+    }
+
+    fn on_break(&mut self, place: TopicPartition, cause: Break, actions: &mut Actions) {
+        let topic = place.topic.to_string();
+        let lookup = Operation::ListOffsets { topic, partition: place.partition, at: OffsetSpec::Earliest };
+        match cause {
+            Break::OutOfRange(position) => {
+                self.pending_failure = Some(losses::out_of_range(&place, position, None));
+                self.call(Call::LogStart(place, position), lookup, actions);
+            }
+            Break::OffsetLost => self.pending_failure = Some(losses::offset_lost(&self.group.group, &place)),
+            Break::Recreated => self.call(Call::NewLogStart(place), lookup, actions),
+        }
+    }
+
+    /// Returns a new warning for the task's status.
+    pub(super) fn take_caveat(&mut self) -> Option<String> {
+        self.continuity.tombstones.caveat.take()
     }
 
     /// Returns whether the memory budget allows another batch. Dead letters, and a `Put` with a very large record, must
@@ -586,7 +612,8 @@ impl Sink {
     }
 
     fn may_commit(&self) -> bool {
-        *self.done() != self.offsets.committed && !self.is_committing() && !self.has_pending_dead_letters()
+        let must_wait = self.calls.values().any(|call| matches!(call, Call::Commit(_) | Call::NewLogStart(_)));
+        *self.done() != self.offsets.committed && !must_wait && !self.has_pending_dead_letters()
     }
 
     /// A skipped record's offset must not be committed until its dead letter is acknowledged.
@@ -602,10 +629,6 @@ impl Sink {
         let ahead = self.mutants.planted(Mutant::SinkOffsetAhead)
             || (self.revoke_deadline.is_some() && self.mutants.planted(Mutant::RevokeWithoutFlush));
         if ahead { &self.offsets.put } else { &self.offsets.flushed }
-    }
-
-    fn is_committing(&self) -> bool {
-        self.calls.values().any(|call| matches!(call, Call::Commit(_)))
     }
 
     pub(super) fn close(&mut self, client: &Client) {

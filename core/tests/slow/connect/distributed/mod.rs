@@ -4,6 +4,7 @@ mod assignment;
 mod bad_input;
 mod exactly_once;
 mod fixture;
+mod lost_offsets;
 mod migration;
 mod offsets;
 mod paused_cluster;

@@ -93,14 +93,22 @@ fn altered_and_reset_offsets_override_the_topic_after_a_crash() {
 }
 
 #[test]
-fn source_continues_from_the_file_and_says_so_if_the_topic_is_lost() {
+fn source_stops_if_the_topic_is_lost_until_its_offsets_are_altered() {
     let mut workers = ahead_of_file();
     workers.stop(0);
     workers.pass(1);
     workers.client().ok(&mut workers.cluster, Operation::DeleteTopic { name: "offsets".to_owned() });
     let nth = restart(&mut workers, "");
-    assert_eq!(workers.opened_at(nth, "a-0"), json!([2]));
+    workers.pass(5);
+    assert_eq!(workers.states(nth, "a"), [format!("FAILED w{nth}")]);
     assert!(has_warned(&workers, nth, "lacks offsets that this source has committed"));
+    assert_ne!(workers.owner("a-0"), nth);
+    workers.ok(nth, "PUT /connectors/a/stop");
+    let offsets = workers.ok(nth, "GET /connectors/a/offsets");
+    assert_eq!(workers.request(nth, "PATCH /connectors/a/offsets", &offsets).0, 200);
+    workers.ok(nth, "PUT /connectors/a/resume");
+    workers.pass(2);
+    assert_eq!(workers.opened_at(nth, "a-0"), json!([2]));
 }
 
 #[test]
