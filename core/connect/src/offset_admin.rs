@@ -2,8 +2,8 @@
 //!
 //! Sink offsets are stored in consumer groups, which this module accesses through a dedicated Kafka client. It passes
 //! changes of source offsets on to the part of the worker that stores them, and likewise the reset of a sink's history.
-//! Offsets are never changed while a task of the connector may still be running, and every request gets a response within
-//! 90 seconds.
+//! Offsets are never changed while a task of the connector may still be running, and every request gets a response
+//! within 90 seconds.
 
 use std::collections::VecDeque;
 

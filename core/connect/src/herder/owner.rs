@@ -384,7 +384,8 @@ impl Confirmation {
         if is_recreated && !connector.is_sink() && offsets.to_vec().is_empty() {
             return Err(format!(
                 "topic {} was created again and has no offsets of this source, which would repeat or miss records. \
-                 Restore the topic's contents and restart the task, or stop the connector and alter or reset its offsets",
+                 Restore the topic's contents and restart the task, or stop the connector and alter or reset \
+                 its offsets",
                 topic.name()
             ));
         }

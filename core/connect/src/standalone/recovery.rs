@@ -242,8 +242,8 @@ impl Recovery {
 }
 
 impl Read {
-    /// Copies the topic's offsets to the file. Returns an error if the topic has lost offsets, because the file may then
-    /// be behind the records, or ahead of them. An operator's change of the offsets ends the epoch, and thus the error.
+    /// Copies the topic's offsets to the file. Returns an error if the topic has lost offsets, because the file may
+    /// then be behind the records, or ahead of them. An operator's change of the offsets ends the epoch and the error.
     fn merge(&self, topic: &Topic, writer: &mut OffsetWriter) -> Option<String> {
         let epoch = self.epoch.as_deref()?;
         if writer.offsets().epoch(&self.connector) != Some(epoch) {
@@ -261,9 +261,10 @@ impl Read {
             return None;
         }
         Some(format!(
-            "topic {} lacks offsets that this source has committed, so it was deleted or this is another cluster. Restore \
-             the topic, or stop the connector and reset its offsets to read all records again. To continue from the \
-             offsets file, which repeats the last records if the worker had crashed, alter them to those that it shows",
+            "topic {} lacks offsets that this source has committed, so it was deleted or this is another cluster. \
+             Restore the topic, or stop the connector and reset its offsets to read all records again. To continue \
+             from the offsets file, which repeats the last records if the worker had crashed, alter the offsets to \
+             those that the REST API shows",
             topic.shared().name()
         ))
     }

@@ -1,7 +1,7 @@
 //! The partitions that a sink has read, which the worker stores like the offsets of a source.
 //!
-//! A group loses its offsets when they expire, and when it or its topic is deleted. The history tells such a sink from a
-//! new one. A reset through the REST API deletes both.
+//! A group loses its offsets when they expire, and when it or its topic is deleted. The history tells such a sink from
+//! a new one. A reset through the REST API deletes both.
 
 use std::collections::BTreeMap;
 

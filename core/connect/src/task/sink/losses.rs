@@ -44,9 +44,9 @@ pub(super) fn out_of_range(place: &TopicPartition, position: i64, log_start: Opt
 pub(super) fn offset_lost(group: &str, place: &TopicPartition) -> End {
     let TopicPartition { topic, partition } = place;
     let why = format!(
-        "the offset of group {group} in {topic}-{partition} has expired or was deleted, so the sink would repeat or miss \
-         records. Stop the connector, and alter its offset in that partition to continue there, or reset its offsets \
-         through the REST API to start again. {ACCEPT_ALL}"
+        "the offset of group {group} in {topic}-{partition} has expired or was deleted, so the sink would repeat or \
+         miss records. Stop the connector, and alter its offset in that partition to continue there, or reset its \
+         offsets through the REST API to start again. {ACCEPT_ALL}"
     );
     End::Failed(Class::Data, why)
 }
@@ -113,8 +113,8 @@ impl Tombstones {
             // A sink keeps running without the right to describe configs.
             Err(failure) if !self.retentions.contains_key(&topic) => {
                 self.caveat = Some(format!(
-                    "missed deletes in {topic} go unnoticed. Grant DescribeConfigs on that topic; then restart the task. \
-                     Cause: {failure}"
+                    "missed deletes in {topic} go unnoticed. Grant DescribeConfigs on that topic; then restart the \
+                     task. Cause: {failure}"
                 ));
                 None
             }
