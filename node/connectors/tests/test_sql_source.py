@@ -4,7 +4,8 @@ import contextlib
 import json
 
 import pytest
-from harness import DEAD_LETTERS, SCHEMALESS, wait_until
+from confluent_kafka.admin import AdminClient, ConfigResource
+from harness import DEAD_LETTERS, SCHEMALESS, TIMEOUT, wait_until
 from harness.process import as_text
 from sql_support import (
     AUTOMATIC,
@@ -110,6 +111,16 @@ def test_a_row_that_commits_late_is_not_skipped(db, broker, worker, mode):
         wait_until(lambda: "open transaction" in worker.task("in").get("progress", ""), "the wait")
         slow.cursor().execute("COMMIT")
     assert ids(broker.consume("t", 2)) == [1, 2]
+
+
+@on("sqlite")
+def test_topic_of_bulk_mode_keeps_all_rows(db, broker, worker):
+    db("CREATE TABLE t (id integer)", "INSERT INTO t VALUES (1)")
+    worker.create("in", db.source("bulk"))
+    broker.consume("t", 1)
+    admin = AdminClient(broker.client_settings())
+    topic = ConfigResource("topic", "t")
+    assert admin.describe_configs([topic])[topic].result(TIMEOUT)["retention.ms"].value == "-1"
 
 
 @on("sqlite")

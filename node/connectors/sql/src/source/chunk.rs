@@ -19,8 +19,6 @@ pub(super) struct Origin {
     pub(super) topic: String,
     /// The scope of the offsets: the database, the table and the columns.
     pub(super) scope: Option<String>,
-    /// Whether the topic must keep all rows. Bulk mode sends them again at each poll, which would fill any disk.
-    pub(super) keeps_rows: bool,
 }
 
 pub(super) struct Row {

@@ -74,8 +74,7 @@ impl<'a> Follower<'a> {
         let offset = stored.map_or(Ok(Offset { id: settings.initial_id, ..Offset::default() }), Offset::from_json)?;
         let scope = stored.and_then(offset::scope).map(str::to_owned);
         let topic = settings.topic(&name.name);
-        let origin =
-            Arc::new(Origin { label, partition: partitions.swap_remove(0), topic, scope, keeps_rows: !is_bulk });
+        let origin = Arc::new(Origin { label, partition: partitions.swap_remove(0), topic, scope });
         Ok(Self {
             settings,
             sender,

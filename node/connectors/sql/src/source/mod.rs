@@ -74,14 +74,11 @@ impl Source for SqlSource {
         let to_json = |offset: Offset, key| offset.to_json_in(origin.scope.as_deref(), key);
         for Row { json, schema, offset, key } in rows {
             let describe = || format!("{}, key {key}", origin.label);
-            let record = Record::new(&origin.topic, Value::RawJson(json)).source(&origin.partition);
+            let record = Record::new(&origin.topic, Value::RawJson(json)).source(&origin.partition).row();
             let mut record = match &schema {
                 Ok(schema) => record.value_schema(schema),
                 Err(reason) => record.rejected(format_args!("{}: {reason}", describe())),
             };
-            if origin.keeps_rows {
-                record = record.row();
-            }
             if let Some(offset) = offset {
                 record = record.offset(to_json(offset, None));
             }
