@@ -165,6 +165,17 @@ def test_apply_orders_validates_and_replaces_statements(node: Node) -> None:
     assert "also inserts into LARGE: TERMINATE it" in apply(status=1)
 
 
+def test_apply_keeps_the_semantics_of_existing_definitions(node: Node) -> None:
+    file = scratch_directory() / "days.sql"
+    # In standard SQL, the sum is a BIGINT, which FROM_DAYS does not accept.
+    script = STREAM.format("stays") + "CREATE TABLE nights AS SELECT k, SUM(v) AS n FROM stays GROUP BY k;"
+    script += "CREATE TABLE departures AS SELECT k, FROM_DAYS(n) AS d FROM nights;"
+    for text, effect in [("SET 'tidelog.semantics'='ksqldb';" + script, "created"), (script, "unchanged")]:
+        file.write_text(text)
+        report = node.tidelog("apply", "-f", file, f"--sql-url={node.url}")[0]
+        assert [line.split(": ")[-1] for line in report.splitlines()] == [effect] * 3
+
+
 def test_apply_reports_a_query_that_it_replaces_or_creates_again(node: Node) -> None:
     file = scratch_directory() / "copy.sql"
     script = STREAM.format("originals") + "CREATE STREAM copies AS SELECT * FROM originals;"

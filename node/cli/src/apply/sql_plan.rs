@@ -9,7 +9,7 @@ use tidelog_sql::analyze::{Action, Environment, analyze};
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::format::{Lookup, Registry};
 use tidelog_sql::source::SourceKind;
-use tidelog_sql::{ErrorKind, Session, syntax};
+use tidelog_sql::{ErrorKind, Session, SqlError, syntax};
 use tidelog_sql_client::{Client, Request};
 
 use super::sql_file::{DeclaredStatement, Subject};
@@ -19,6 +19,8 @@ use crate::sql::connection::with_login_hint;
 
 /// The prefixes of the settings that can differ between a query and its replacement.
 const REPLACEABLE_SETTINGS: [&str; 5] = ["errors.", "ksql.fail.", "ksql.functions.", "ksql.timestamp.", "tidelog."];
+/// A replacement keeps this setting of its definition.
+const SEMANTICS: &str = "tidelog.semantics";
 /// The values that mean the same as no value.
 const DEFAULTS: [(&str, &str); 3] =
     [("errors.tolerance", "all"), ("tidelog.engine", "native"), ("tidelog.flink.parallelism", "1")];
@@ -113,7 +115,7 @@ impl Existing {
         for name in names.into_iter().filter(|name| REPLACEABLE_SETTINGS.iter().any(|it| name.starts_with(it))) {
             let default = DEFAULTS.iter().find(|(known, _)| known == name).map(|(_, value)| *value);
             let [from, to] = [old, &new].map(|settings| settings.get(name).map(String::as_str).or(default));
-            if from != to {
+            if from != to && name != SEMANTICS {
                 changes.push(Change::new(name, from, to));
             }
         }
@@ -163,7 +165,7 @@ pub(super) fn plan_all(
         }
     }
     if existing.types.iter().all(|name| declares(Subject::Type(name.clone()))) {
-        check_types(&declared, &existing.defaults, errors);
+        check_types(&declared, &existing, errors);
     }
     let plans: Vec<SqlPlan> = declared.into_iter().map(|statement| existing.plan(statement)).collect();
     // A changed INSERT INTO would run beside the former one, and repeat its output.
@@ -191,25 +193,49 @@ impl Registry for NoRegistry {
     }
 }
 
-/// Analyzes the statements that need only each other. The server checks the others when they run.
-fn check_types(declared: &[DeclaredStatement], defaults: &Session, errors: &mut Vec<String>) {
+/// Checks the statements that need only each other. The server checks the others when they run.
+fn check_types(declared: &[DeclaredStatement], existing: &Existing, errors: &mut Vec<String>) {
+    // Only the server knows the semantics of an existing definition, on which the types of its columns depend.
+    let [standard, ksqldb] = ["standard", "ksqldb"].map(|semantics| analyze_all(declared, existing, semantics));
+    for (declared, outcomes) in declared.iter().zip(standard.into_iter().zip(ksqldb)) {
+        if let (Some(Err(error)), None | Some(Err(_))) | (None, Some(Err(error))) = outcomes {
+            errors.push(format!("{}: {error}", declared.file));
+        }
+    }
+}
+
+/// Returns the outcome of each statement that can be analyzed, if the existing definitions have these `semantics`.
+fn analyze_all(
+    declared: &[DeclaredStatement],
+    existing: &Existing,
+    semantics: &str,
+) -> Vec<Option<Result<(), SqlError>>> {
     let mut catalog = Catalog::default();
+    let mut outcomes = Vec::new();
     for declared in declared {
         if !declared.needs().all(|name| catalog.sources().contains_key(name)) {
+            outcomes.push(None);
             continue;
         }
-        let mut session = defaults.clone();
+        let mut session = existing.defaults.clone();
         for (name, value) in declared.session.settings() {
             _ = session.set(name, Some(value));
         }
+        if matches!(&declared.subject, Subject::Source(name) if existing.sources.contains_key(name)) {
+            _ = session.set(SEMANTICS, Some(semantics));
+        }
         let session = &session;
         let mut environment = Environment { catalog: &catalog, session, registry: &mut NoRegistry, now: 0, seed: 0 };
-        match analyze(&declared.statement, &mut environment).map(|analysis| analysis.action) {
-            Ok(Action::Change(change)) => change.edits.into_iter().for_each(|edit| catalog.apply(edit)),
-            Err(error) if error.kind != ErrorKind::NeedsSchema => errors.push(format!("{}: {error}", declared.file)),
-            _ => {}
-        }
+        outcomes.push(match analyze(&declared.statement, &mut environment).map(|analysis| analysis.action) {
+            Ok(Action::Change(change)) => {
+                change.edits.into_iter().for_each(|edit| catalog.apply(edit));
+                Some(Ok(()))
+            }
+            Err(error) if error.kind != ErrorKind::NeedsSchema => Some(Err(error)),
+            _ => None,
+        });
     }
+    outcomes
 }
 
 impl DeclaredStatement {
