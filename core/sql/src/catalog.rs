@@ -107,7 +107,10 @@ impl Edit {
             Self::Source(name, source) => {
                 (format!("source-{name}"), source.as_ref().map(|it| plan::encode(it.version(), it)))
             }
-            Self::Type(name, ty) => (format!("type-{name}"), ty.as_ref().map(|it| plan::encode(1, it))),
+            Self::Type(name, ty) => {
+                let version = |ty: &SqlType| if ty.contains(&SqlType::has_micros) { 4 } else { 1 };
+                (format!("type-{name}"), ty.as_ref().map(|it| plan::encode(version(it), it)))
+            }
             Self::Query(id, query) => {
                 (format!("query-{id}"), query.as_ref().map(|it| plan::encode(it.plan.version(), it)))
             }

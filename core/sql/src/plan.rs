@@ -283,7 +283,22 @@ impl Plan {
     /// Returns whether release 0.5.0 would misread the plan.
     fn needs_version_4(&self) -> bool {
         let mut sources = self.inputs.iter().map(|input| &input.source).chain(self.sink());
-        sources.any(Source::needs_version_4) || !self.options.semantics.is_ksqldb()
+        if sources.any(Source::needs_version_4) || !self.options.semantics.is_ksqldb() {
+            return true;
+        }
+        let mut copy = self.clone();
+        let mut all: Vec<&Expr> = copy.row_expressions().into_iter().map(|expr| &*expr).collect();
+        all.extend(&self.output.columns);
+        all.extend(self.joins.iter().flat_map(|join| &join.right_keys));
+        all.extend(self.aggregation.iter().flat_map(|aggregation| &aggregation.having));
+        let mut is_new = false;
+        for expr in all {
+            expr.walk(&mut |part| {
+                is_new |= part.ty.contains(&SqlType::has_micros)
+                    || matches!(&part.op, Op::Call(function) if function.name == "DATE_TRUNC");
+            });
+        }
+        is_new
     }
 
     /// Reads the result of [`Self::encode`].

@@ -20,7 +20,7 @@ fn last_value(task: &mut Task) -> String {
     loop {
         task.run().unwrap();
         let Some(step) = task.engine.end_step(&mut task.store).unwrap() else { return last };
-        task.engine.flush(&mut task.store, step.progress.step).unwrap();
+        task.engine.flush(step.progress.step, &mut task.store).unwrap();
         if let Some(value) = step.records.last().and_then(|record| record.value.as_ref()) {
             last = String::from_utf8_lossy(value).into();
         }
@@ -107,6 +107,22 @@ fn a_replacement_keeps_the_semantics_of_its_definition() {
         assert_eq!(change.edits, []);
         assert_eq!(server.plan(&format!("{query} HAVING SUM(v) > 1")).version(), version);
     }
+}
+
+#[test]
+fn what_an_earlier_release_cannot_read_has_version_4() {
+    let queries = [
+        ("STREAM o AS SELECT k, FROM_UNIXTIME(v) AS d FROM a", 1),
+        ("STREAM o AS SELECT k, DATE_TRUNC('day', FROM_UNIXTIME(v)) AS d FROM a", 4),
+        ("STREAM o AS SELECT * FROM a WHERE CAST(FROM_UNIXTIME(v) AS TIMESTAMP(6)) IS NULL", 4),
+        ("TABLE o AS SELECT COUNT(*) AS n FROM a HAVING DATE_TRUNC('day', FROM_UNIXTIME(MAX(v))) IS NULL", 4),
+    ];
+    for (query, version) in queries {
+        assert_eq!(earlier_release().plan(&format!("CREATE {query}")).version(), version, "{query}");
+    }
+    let action = earlier_release().execute("CREATE TYPE fine AS ARRAY<TIME(6)>").unwrap();
+    let Action::Change(change) = action else { panic!() };
+    assert!(change.edits[0].encode().1.unwrap().starts_with("4:"));
 }
 
 #[test]

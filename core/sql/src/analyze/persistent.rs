@@ -21,7 +21,7 @@ use crate::flink;
 use crate::format::{self, Format, FormatKind, Nullable, Part};
 use crate::plan::{Options, Output, Plan, Target};
 use crate::semantics::Semantics;
-use crate::session::TOPIC_PREFIX;
+use crate::session::{SKIP_MISMATCHES, TOPIC_PREFIX};
 use crate::source::{Column, Role, Source, SourceKind};
 use crate::syntax::ast::{self, Create, Name, Property};
 use crate::types::Field;
@@ -131,7 +131,7 @@ fn plan_with(sums: Sums, create: &Create, query: &ast::Query, env: &mut Environm
     let mut formats = [key_format, properties.format(Part::Value, Some(&first.value_format))?];
     for ((part, format), selected) in PARTS.into_iter().zip(&mut formats).zip(&mut parts) {
         format.is_unwrapped = properties.is_unwrapped(part, format.kind, selected.len())?;
-        let is_exact = env.catalog.semantics(&create.name.text, env.session).exact_values;
+        let is_exact = semantics.exact_values;
         // The query may have the types of ksqlDB's inference, which the schema can all hold, or the exact ones.
         if format.schema_id.is_some() && match_schema(selected, format, &fields_by_id(format, part, env)?).is_err() {
             format.is_exact = is_exact;
@@ -213,6 +213,10 @@ pub(super) fn create(
     let running = env.catalog.writers(name).find(|query| !query.is_insert);
     if let Some(running) = running {
         flink::keep_script(&running.plan, &mut plan);
+        // Its default follows the semantics, which a replacement does not change.
+        if env.session.get(SKIP_MISMATCHES).is_none() && !running.settings.contains_key(SKIP_MISMATCHES) {
+            plan.options.skips_mismatches = running.plan.options.skips_mismatches;
+        }
         plan.options.copies_with_event_times.clone_from(&running.plan.options.copies_with_event_times);
         plan.options.meets_first_rows &=
             running.plan.options.meets_first_rows || running.plan.options.table_history.is_none();
