@@ -1,6 +1,7 @@
 //! What a query does while the rows of a snapshot or a table are missing. `cases/snapshots.txt` has the other cases.
 
 use bytes::Bytes;
+use tidelog_spi::truncate::Truncation;
 use tidelog_sql::engine::{Fetch, Problem, Record, Settings};
 
 use crate::host::{Task, record};
@@ -46,6 +47,26 @@ fn last_row_of_a_snapshot_follows_those_in_other_partitions() {
 
     push_row(&mut task, (1, 0), 2, "y", "last");
     push_row(&mut task, (1, 1), 3, "x", "true");
+    wait(&mut task, 0);
+    assert_eq!(task.values(), [r#"{"W":1}"#]);
+}
+
+#[test]
+fn truncate_at_the_start_of_a_snapshot_does_not_end_it() {
+    let mut task = Task::new(JOIN, 2, Settings::default());
+    push_row(&mut task, (0, 0), 1, "x", "last_in_data_collection");
+    wait(&mut task, 0);
+    assert_eq!(task.values(), [""; 0]);
+
+    let headers = vec![Truncation { id: 1, partitions: 2 }.header()];
+    for partition in 0..2 {
+        task.engine.push(1, Record { partition, headers: headers.clone(), ..record(5, "marker", "{}") });
+    }
+    push_row(&mut task, (1, 0), 5, "y", "first_in_data_collection");
+    wait(&mut task, 0);
+    assert_eq!(task.values(), [""; 0]);
+
+    push_row(&mut task, (1, 1), 6, "x", "last");
     wait(&mut task, 0);
     assert_eq!(task.values(), [r#"{"W":1}"#]);
 }

@@ -275,6 +275,9 @@ impl Inputs {
             if !*is_table || self.is_lookup || partition.stream_time == i64::MIN {
                 time = partition.stream_time.saturating_add(mark.is_last().into());
             }
+        } else if *is_table && matches!(reader.kind, Kind::Marker(_)) {
+            // A snapshot may start with a truncate, so the table still counts as one without records.
+            times = Some(Times { largest: i64::MIN, ..Times::at(event.stream_time) });
         }
         self.turns.push(Reverse(Turn {
             is_merged: !*is_table || self.has_loaded_tables && !has_history,
@@ -293,7 +296,10 @@ impl Inputs {
     pub(super) fn observe(&mut self, (input, partition): Index, has_space: bool) -> i64 {
         let source = &mut self.sources[input];
         let partition = &mut source.partitions[partition];
-        self.snapshots.begin(input, partition.mark);
+        // The first rows of a snapshot may overtake its truncate in another partition.
+        if !matches!(partition.kind, Kind::Marker(_)) {
+            self.snapshots.begin(input, partition.mark);
+        }
         if partition.observe(if has_space { source.writers } else { Writers::Unknown }) {
             source.times = None;
         }
