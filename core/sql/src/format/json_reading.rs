@@ -3,15 +3,13 @@
 use tidelog_schemas::json_schema::{Form, Layout, PartId};
 use tidelog_schemas::typed::{Class, Shape, find};
 use tidelog_schemas::{Model, Name, Schema, Value as Node};
+use tidelog_spi::mapping::FORMER_NAMES;
 
 use super::json_schema::{needs_schema, to_plain};
 use crate::error::DataError;
 use crate::json;
 use crate::types::SqlType;
 use crate::value::Value;
-
-/// The parameter of a renamed field. It is a JSON array, with the oldest name first.
-const FORMER_NAMES: &str = "tidelog.former.names";
 
 /// A whole value, or one of its fields.
 #[derive(Clone)]
