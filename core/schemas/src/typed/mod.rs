@@ -14,4 +14,4 @@ mod shape;
 
 pub use meaning::{Time, TimeKind, Unit, decimal_message, read_decimal_message};
 pub use resolve::{Conversion, Origin, Part, Reading, resolve};
-pub use shape::{Base, Class, Member, Record, Shape, find};
+pub use shape::{Base, Class, Member, NULL_FLAG, Record, Shape, find};

@@ -4,7 +4,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::defaults;
 use super::meaning::TimeKind;
-use super::shape::{Base, Budget, DEFAULT_PRECISION, Member, Record, Shape};
+use super::shape::{Base, Budget, DEFAULT_PRECISION, Member, NULL_FLAG, Record, Shape};
 use crate::protobuf::{default_of, meta_parameters, written_name};
 use crate::value::Value;
 
@@ -18,11 +18,24 @@ pub(super) fn message(message: &MessageDescriptor, budget: &mut Budget) -> Shape
         let oneofs = message.oneofs().filter(|oneof| !oneof.is_synthetic());
         let mut groups: Vec<_> = oneofs.map(|oneof| (oneof, Vec::new())).collect();
         let mut plain = Vec::new();
+        let mut flags = Vec::new();
         for (index, own) in message.fields().enumerate() {
+            if let Some(list) = own.name().strip_suffix(NULL_FLAG).and_then(|name| message.get_field_by_name(name))
+                && list.is_list()
+                && own.kind() == Kind::Bool
+            {
+                flags.push((list.number(), index, own));
+                continue;
+            }
             let member = member(&own, index, budget);
             match groups.iter_mut().find(|(oneof, _)| own.containing_oneof().as_ref() == Some(oneof)) {
                 Some((_, alternatives)) => alternatives.push(member),
                 None => plain.push(member),
+            }
+        }
+        for (number, index, flag) in flags {
+            if let Some(list) = plain.iter_mut().find(|member| member.number == Some(number)) {
+                list.null_flag = Some((index, flag.name().into()));
             }
         }
         // The oneofs come first, as in Confluent's converter.

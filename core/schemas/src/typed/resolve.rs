@@ -38,6 +38,8 @@ pub struct Part {
     pub reading: Reading,
     /// The value that replaces a null.
     default: Option<Value>,
+    /// The position of the field that is true if this one is null.
+    null_flag: Option<usize>,
 }
 
 /// The place of a wanted field in a value.
@@ -57,6 +59,11 @@ impl Part {
     /// Returns the field of a value.
     #[inline]
     pub fn select<'a>(&'a self, value: &'a Value) -> &'a Value {
+        if let (Some(flag), Value::Object(fields)) = (self.null_flag, value)
+            && matches!(fields.get(flag), Some((_, Value::Bool(true))))
+        {
+            return &Value::Null;
+        }
         let own = match (self.origin, value) {
             (Origin::Field(index), Value::Object(fields)) => fields.get(index).map_or(&Value::Null, |(_, field)| field),
             (Origin::Field(_) | Origin::Missing, _) => &Value::Null,
@@ -205,7 +212,7 @@ impl Resolver {
         });
         let versions: Vec<&Shape> = same.map(|branch| &branch.shape).chain([writer]).chain(earlier).collect();
         let reading = self.value(writer, &wanted[slot].shape, &versions);
-        Reading::Struct(vec![Part { slot, origin: Origin::Branch, reading, default: None }])
+        Reading::Struct(vec![Part { slot, origin: Origin::Branch, reading, default: None, null_flag: None }])
     }
 
     /// Reads a type that is not a union.
@@ -291,7 +298,7 @@ impl Resolver {
                 |it: &&Record| named(it.members.iter().filter(|it| it.index.is_none()), &field.name).is_some();
             if own.is_none() && field.shape.class() == Class::Struct && versions.iter().any(has_oneof) {
                 let reading = Reading::Struct(self.fields(writer, field.shape.members(), versions));
-                parts.push(Part { slot, origin: Origin::Oneof, reading, default: None });
+                parts.push(Part { slot, origin: Origin::Oneof, reading, default: None, null_flag: None });
                 continue;
             }
             let Some(own) = own.or_else(|| renamed(writer, &field.name, versions, &with_aliases)) else {
@@ -299,7 +306,13 @@ impl Resolver {
                 let known = versions.iter().find_map(|version| named(leaves(&version.members), &field.name));
                 if let Some(Member { shape, default: default @ Some(_), .. }) = known {
                     let reading = self.value(shape, &field.shape, &[shape]);
-                    parts.push(Part { slot, origin: Origin::Missing, reading, default: default.clone() });
+                    parts.push(Part {
+                        slot,
+                        origin: Origin::Missing,
+                        reading,
+                        default: default.clone(),
+                        null_flag: None,
+                    });
                 }
                 continue;
             };
@@ -317,7 +330,8 @@ impl Resolver {
                 *omits_empty = matches!(own.shape, Shape::Zeroed(_));
             }
             let default = if own.is_never_null { own.default.clone() } else { None };
-            parts.push(Part { slot, origin: Origin::Field(own.index.unwrap_or(0)), reading, default });
+            let null_flag = own.null_flag.as_ref().map(|(index, _)| *index);
+            parts.push(Part { slot, origin: Origin::Field(own.index.unwrap_or(0)), reading, default, null_flag });
         }
         parts
     }

@@ -18,6 +18,9 @@ pub(super) const SCALE_MAX: u32 = 1_000;
 const DEPTH_MAX: usize = 64;
 const PARTS_MAX: usize = 100_000;
 
+/// The end of the name of a Protobuf `bool` that says that an array or a map is null. It is not a member of its own.
+pub const NULL_FLAG: &str = "__null";
+
 /// A type whose values need no conversion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the formats' names")]
@@ -108,6 +111,8 @@ pub struct Member {
     pub default: Option<Value>,
     /// Whether it is a Protobuf field that has its default whenever it is not set.
     pub is_never_null: bool,
+    /// For a repeated Protobuf field, the position and the name of the [flag](NULL_FLAG) that is set if it is null.
+    pub null_flag: Option<(usize, Name)>,
     pub(super) aliases: Vec<String>,
     /// The number of a Protobuf field.
     pub(super) number: Option<u32>,
@@ -132,7 +137,16 @@ pub enum Class {
 impl Member {
     /// Creates a member without other names.
     pub fn new(name: impl Into<Name>, index: Option<usize>, shape: Shape) -> Self {
-        Self { name: name.into(), index, shape, default: None, is_never_null: false, aliases: Vec::new(), number: None }
+        Self {
+            name: name.into(),
+            index,
+            shape,
+            default: None,
+            is_never_null: false,
+            null_flag: None,
+            aliases: Vec::new(),
+            number: None,
+        }
     }
 
     /// Returns whether the field has had a name, in any case.

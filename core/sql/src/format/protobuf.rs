@@ -2,16 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use tidelog_schemas::typed::NULL_FLAG;
+
 use super::shape::schema_name;
-use super::spec::Nullable;
+use super::spec::{Format, Nullable};
 use crate::error::DataError;
 use crate::types::{Field, SqlType};
 
-pub(super) fn generate(fields: &[Field], full_name: Option<&str>, nullable: Nullable) -> Result<String, DataError> {
-    let full_name = full_name.unwrap_or("ConnectDefault1");
+/// The number of a [`NULL_FLAG`] is that of its field plus this, so that added columns renumber no field.
+const FLAG_NUMBERS: u32 = 20_000;
+
+pub(super) fn generate(fields: &[Field], format: &Format) -> Result<String, DataError> {
+    let full_name = format.full_name.as_deref().unwrap_or("ConnectDefault1");
     let (package, name) = full_name.rsplit_once('.').unwrap_or(("", full_name));
     full_name.split('.').try_for_each(validate_name)?;
-    let mut generator = Generator { nullable, imports: BTreeSet::new(), messages: 1 };
+    let mut generator =
+        Generator { nullable: format.nullable, has_null_flags: format.is_exact, imports: BTreeSet::new(), messages: 1 };
     let message = generator.message(name, fields)?;
     let package = if package.is_empty() { String::new() } else { format!("package {package};\n") };
     let imports: Vec<String> = generator.imports.iter().map(|path| format!("import \"{path}.proto\";\n")).collect();
@@ -29,6 +35,7 @@ fn validate_name(name: &str) -> Result<(), DataError> {
 
 struct Generator {
     nullable: Nullable,
+    has_null_flags: bool,
     imports: BTreeSet<&'static str>,
     messages: usize,
 }
@@ -36,6 +43,8 @@ struct Generator {
 impl Generator {
     fn message(&mut self, name: &str, fields: &[Field]) -> Result<String, DataError> {
         let mut body = String::new();
+        // The entry of a map is recognized by its two fields.
+        let has_flags = self.has_null_flags && !(name.starts_with("ConnectDefault") && name.ends_with("Entry"));
         for (field, number) in fields.iter().zip(1..) {
             let name = schema_name(&field.name);
             validate_name(&name)?;
@@ -52,6 +61,9 @@ impl Generator {
             }
             let type_name = self.type_name(item, &mut body)?;
             body += &format!("{label}{type_name} {name} = {number}{};\n", self.options(item));
+            if has_flags && label == "repeated " {
+                body += &format!("optional bool {name}{NULL_FLAG} = {};\n", FLAG_NUMBERS + number);
+            }
         }
         Ok(format!("message {name} {{\n{body}}}\n"))
     }

@@ -161,7 +161,7 @@ pub(crate) fn generate(format: &Format, fields: &[Field]) -> Result<Option<Schem
     let text = match schema_type {
         SchemaType::Avro => avro::generate(&ty, format.full_name.as_deref(), is_optional),
         SchemaType::Json => json_schema::generate(&ty, is_optional),
-        _ => protobuf::generate(fields, format.full_name.as_deref(), format.nullable)?,
+        _ => protobuf::generate(fields, format)?,
     };
     let schema = Schema::parse(schema_type, &text, &[]);
     schema.map(Some).map_err(|error| DataError::new(format!("the columns do not fit {schema_type}: {error}")))

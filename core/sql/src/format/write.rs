@@ -92,11 +92,12 @@ fn partial_date(text: &str) -> Option<Datum> {
     Some(Datum::Object(parts))
 }
 
-/// Fails if Protobuf would write a NULL as 0, false or an empty string.
+/// Fails if Protobuf would write a NULL as 0, false or something empty.
 pub(super) fn check_nulls(values: &[Value], fields: &[Field], shape: &Shape) -> Result<(), DataError> {
     for (position, (value, field)) in values.iter().zip(fields).enumerate() {
         if (value.is_null() || field.ty.is_nested())
             && let Some(member) = member_at(shape.members(), position, field)
+            && !(value.is_null() && member.null_flag.is_some())
         {
             check_null(value, &field.ty, &member.shape, member.is_never_null).map_err(|it| it.within(&field.name))?;
         }
@@ -106,9 +107,9 @@ pub(super) fn check_nulls(values: &[Value], fields: &[Field], shape: &Shape) -> 
 
 fn check_null(value: &Value, ty: &SqlType, shape: &Shape, is_never_null: bool) -> Result<(), DataError> {
     match (value, ty, shape.view(class_of(ty))) {
-        // No schema can tell these from empty ones.
-        (Value::Null, SqlType::Array(_) | SqlType::Map(..), _) => Ok(()),
-        (Value::Null, ..) if is_never_null => Err(DataError::new("the Protobuf schema has no NULL here")),
+        (Value::Null, ..) if is_never_null || matches!(ty, SqlType::Array(_) | SqlType::Map(..)) => {
+            Err(DataError::new("the Protobuf schema has no NULL here"))
+        }
         (Value::Struct(values), SqlType::Struct(fields), shape) => check_nulls(values, fields, shape),
         (Value::Array(items), SqlType::Array(ty), Shape::Array(item)) => {
             items.iter().try_for_each(|it| check_null(it, ty, item, true))
@@ -186,6 +187,9 @@ fn write_object(values: &[Value], fields: &[Field], members: &[Member]) -> Resul
     let mut object = Vec::with_capacity(fields.len());
     for (position, (value, field)) in values.iter().zip(fields).enumerate() {
         let member = member_at(members, position, field).ok_or_else(|| unknown(field))?;
+        if let (Value::Null, Some((_, flag))) = (value, &member.null_flag) {
+            object.push((flag.clone(), Datum::Bool(true)));
+        }
         match write(value, &field.ty, &member.shape).map_err(|error| error.within(&field.name))? {
             Datum::Object(alternatives) if member.index.is_none() => object.extend(alternatives),
             _ if member.index.is_none() => {}
