@@ -116,6 +116,7 @@ fn join_of_tables_encodes_only_the_last_update_of_a_large_row() {
 #[test]
 fn join_of_tables_writes_the_last_valid_update_of_a_large_row() {
     let script = "CREATE TABLE u (k STRING PRIMARY KEY, s STRING) WITH (KAFKA_TOPIC='u', VALUE_FORMAT='JSON');
+        SET 'tidelog.skip.mismatches'='true';
         CREATE TABLE o AS SELECT t.k, w, s FROM t JOIN u ON t.k = u.k";
     // The larger backlog exceeds the memory for deferred updates.
     for last in [100, 999] {

@@ -231,6 +231,17 @@ fn many_windows_close_across_steps_and_leave_no_state() {
 }
 
 #[test]
+fn an_oversized_row_of_a_table_fails_its_query() {
+    let settings = Settings { record_bytes: 100, ..Default::default() };
+    let mut task = Task::new("CREATE TABLE o AS SELECT k, LPAD(k, w, '.') AS s FROM t", 1, settings);
+    task.push(0, 0, 0, "x", r#"{"w":1}"#);
+    assert_eq!(task.values(), [r#"{"S":"x"}"#]);
+    task.push(0, 0, 1, "x", r#"{"w":100}"#);
+    let error = task.run().unwrap_err().to_string();
+    assert!(error.contains("the result has 109 bytes, and the topic allows 100. Raise max.message.bytes"), "{error}");
+}
+
+#[test]
 fn an_oversized_result_is_skipped_and_an_oversized_state_row_fails() {
     let settings = Settings { record_bytes: 100, changelog_record_bytes: 100, ..Default::default() };
     let mut task = Task::new("CREATE STREAM o AS SELECT k, LPAD(k, v, '.') AS s FROM a", 1, settings.clone());

@@ -1,7 +1,7 @@
 //! The ends of an attempt, with what a user can do about each.
 
 use tidelog_spi::Class;
-use tidelog_sql::engine::{ErrorRecord, MISMATCH_HINT, QueryError, StoreError};
+use tidelog_sql::engine::{ErrorRecord, MISMATCH_HINT, QueryError, SKIP_HINT, StoreError};
 
 use crate::class::QuerySpec;
 use crate::feed::FeedError;
@@ -39,7 +39,10 @@ impl Failure {
             }
             RunError::Query(QueryError::Mismatch(error)) => {
                 let hint = "A SELECT of an input shows a value that its column cannot hold";
-                Self::Query(Class::Data, format!("{}. {hint}. {MISMATCH_HINT}", without_values(&error)))
+                Self::Query(Class::Data, format!("{}. {hint}. {MISMATCH_HINT}. {SKIP_HINT}", without_values(&error)))
+            }
+            RunError::Query(QueryError::Lost(error, hint)) => {
+                Self::Query(Class::Data, format!("{}. {hint}. {SKIP_HINT}", without_values(&error)))
             }
             RunError::Query(error) => Self::Query(Class::Data, error.to_string()),
             RunError::Feed(error) => Self::of_feed(&error, spec),

@@ -212,6 +212,8 @@ impl Aggregator {
         for start in ((event.time - size + advance).max(0) / advance..=last).map(|index| index * advance) {
             if start + size > closed {
                 self.update([start, start + size], event.time, true, work)?;
+            } else {
+                refuse_late_snapshot(work)?;
             }
         }
         Ok(())
@@ -481,6 +483,19 @@ impl Aggregator {
     }
 }
 
+/// Fails if the record, whose window has closed, is an existing row of a database. An incremental snapshot marks neither
+/// its start nor its end, so windows cannot stay open for it.
+pub(super) fn refuse_late_snapshot(work: &Work<'_>) -> Outcome {
+    if !work.is_snapshot() {
+        return Ok(());
+    }
+    let message = "the row of a snapshot has come after its window has closed".to_owned();
+    let hint = "To include the rows of a snapshot that follows streamed changes, read the topic as a table, and group \
+        it with DATE_TRUNC";
+    work.refuse_loss(work.owned_origin(), Problem::Late, message, hint)
+}
+
 pub(super) fn late(time: i64, work: &mut Work<'_>) -> Outcome {
+    refuse_late_snapshot(work)?;
     work.skip(Problem::Late, format!("the window of the time {} has closed", format_timestamp(time)))
 }

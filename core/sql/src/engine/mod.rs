@@ -36,7 +36,7 @@ pub use inputs::Now;
 pub use partition::Fetch;
 pub use records::{
     ErrorRecord, Header, MISMATCH_HINT, OutputRecord, PartitionProgress, Problem, Progress, QueryError, Record,
-    ResultRow, Step,
+    ResultRow, SKIP_HINT, Step,
 };
 pub use run::{Engine, Settings, Status};
 pub use store::{Change, MemoryStore, Store, StoreError};

@@ -239,10 +239,11 @@ pub struct PartitionProgress {
     pub(super) times: Option<Times>,
 }
 
-/// How to continue after [`QueryError::Mismatch`].
-pub const MISMATCH_HINT: &str = "Create the stream or table again with a type or format that holds the value. To skip \
-    such records instead, SET 'tidelog.skip.mismatches'='true' and repeat the query, a persistent one with CREATE OR \
-    REPLACE";
+/// How to keep the record of [`QueryError::Mismatch`].
+pub const MISMATCH_HINT: &str = "Create the stream or table again with a type or format that holds the value";
+/// How to continue without it, and without that of [`QueryError::Lost`].
+pub const SKIP_HINT: &str = "To skip such records instead, SET 'tidelog.skip.mismatches'='true' and repeat the query, \
+    a persistent one with CREATE OR REPLACE";
 
 /// The reason that a query cannot continue. The host drops the engine together with its unfinished step.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -265,8 +266,11 @@ pub enum QueryError {
     #[error("{0}. To skip such records, set errors.tolerance to all")]
     Skipped(ErrorRecord),
     /// A valid record does not fit the columns, or its result does not fit the output.
-    #[error("{0}. {MISMATCH_HINT}")]
+    #[error("{0}. {MISMATCH_HINT}. {SKIP_HINT}")]
     Mismatch(ErrorRecord),
+    /// A result would lack a valid row. The text says how to keep it.
+    #[error("{0}. {1}. {SKIP_HINT}")]
+    Lost(ErrorRecord, &'static str),
     /// One record has produced too much.
     #[error(
         "one record produces more than {ROWS_PER_RECORD_MAX} rows or {RECORD_WORK_BYTES_MAX} bytes: narrow the join \

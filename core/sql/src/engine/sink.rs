@@ -249,7 +249,7 @@ impl Topic {
         }
         let mut record = match self.record(values, envelope, &work.headers) {
             Ok(record) => record,
-            Err(skipped) => return work.skip(skipped.problem, skipped.message),
+            Err(skipped) => return self.skip(work.owned_origin(), skipped, work),
         };
         let size = payload_size(&record.key, &record.value, &record.headers);
         // The row of a snapshot advances no time, here or in its readers.
@@ -319,10 +319,19 @@ impl Topic {
                 }
             }
             while let Some((origin, skipped)) = errors.pop() {
-                work.skip_at(origin, skipped.problem, skipped.message)?;
+                self.skip(origin, skipped, work)?;
             }
         }
         Ok(())
+    }
+
+    fn skip(&self, origin: Option<(String, u32, i64)>, skipped: Skipped, work: &mut Work<'_>) -> Outcome {
+        // A table would keep the row that the result replaces.
+        if skipped.problem == Problem::TooLarge && self.source.is_table() {
+            let hint = "Raise max.message.bytes of the table's topic and of the query's results topic, and RESUME it";
+            work.refuse_loss(origin.clone(), skipped.problem, skipped.message.clone(), hint)?;
+        }
+        work.skip_at(origin, skipped.problem, skipped.message)
     }
 
     fn record(&mut self, values: &[Value], envelope: Envelope, headers: &[Header]) -> Result<OutputRecord, Skipped> {

@@ -195,6 +195,20 @@ impl Work<'_> {
         Ok(())
     }
 
+    /// Fails for a valid row that the result would lack, unless the query may skip such rows.
+    pub(super) fn refuse_loss(
+        &self,
+        origin: Option<(String, u32, i64)>,
+        problem: Problem,
+        message: String,
+        hint: &'static str,
+    ) -> Outcome {
+        if self.skips_mismatches {
+            return Ok(());
+        }
+        Err(QueryError::Lost(ErrorRecord { problem, message, origin, undecodable: None }, hint))
+    }
+
     /// Adds the key or the value that the last error could not decode.
     pub(super) fn quote(&mut self, key: Option<Bytes>, value: Option<Bytes>) {
         if let Some(error) = self.step.errors.last_mut().filter(|error| error.problem == Problem::Undecodable) {
