@@ -169,10 +169,16 @@ fn add_join(
         return Ok(());
     }
     let former_keys = std::mem::replace(&mut rows.keys, keys);
-    let left_key = if is_current_key || rows.first().is_table() { &former_keys } else { &left };
-    let keeps_left_key = matches!(clause.kind, JoinKind::Inner | JoinKind::Left);
-    let needs_guard = binder.semantics.three_valued_logic && keeps_left_key && *left_key != left;
-    let guard = if needs_guard { guard(&left, &rows.joins, scope) } else { None };
+    let mut left_key = if is_current_key || rows.first().is_table() { &former_keys } else { &left };
+    let needs_guard = binder.semantics.three_valued_logic && *left_key != left;
+    let mut guard = if needs_guard { guard(&left, &rows.joins, scope) } else { None };
+    // In a full join, a left row whose column is NULL has the key NULL. A table cannot have several such rows.
+    if clause.kind == JoinKind::Full && guard.take().is_some() {
+        if source.is_table() {
+            return Err(full_join_on_null(&left));
+        }
+        left_key = &left;
+    }
     if let JoinMethod::TableTable { required } = &mut method {
         *required = (!is_current_key && guard.is_none()).then(|| left[0].clone());
     }
@@ -190,6 +196,12 @@ fn add_join(
     }
     rows.joins.push(Join { kind: clause.kind, method, left_keys, right_keys, primary_key: Vec::new(), guard });
     Ok(())
+}
+
+fn full_join_on_null(keys: &[Expr]) -> SqlError {
+    let message =
+        format!("A FULL join of tables cannot be on {}, which an outer join can leave NULL", excerpt(list(keys)));
+    SqlError::new(message).hint("Create a table from the earlier joins, and join on its key.")
 }
 
 /// Returns the condition that none of `keys` is NULL, if one of the `earlier` joins can have made it so.

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use super::aggregate::late;
+use super::aggregate::{late, refuse_late_snapshot};
 use super::cache::Row;
 use super::foreign_key::{Batch, ForeignKey};
 use super::history::{History, time_of};
@@ -195,6 +195,10 @@ impl Joiner {
         if let (JoinMethod::TableTable { required: Some(column) }, Hand::Left) = (&self.plan.method, hand) {
             event.is_tombstone |= evaluate(column, &event.row, work.cx).is_null();
         }
+        // A left row without a match has no part in the result of a right join.
+        if (self.plan.kind, hand) == (JoinKind::Right, Hand::Left) {
+            event.is_tombstone |= !passes(self.plan.guard.as_ref(), &event.row, work.cx);
+        }
         if self.plan.method == JoinMethod::StreamTable && work.is_snapshot() {
             event.time = History::start_of_snapshot_row(&self.key, event.time, work)?;
         }
@@ -283,6 +287,7 @@ impl Joiner {
             if !self.keeps_unmatched(hand) {
                 return late(event.time, work);
             }
+            refuse_late_snapshot(work)?;
             results.push(Event {
                 stream_time: event.stream_time,
                 ..self.combine(hand, Some(&event.row), None, event.time)
