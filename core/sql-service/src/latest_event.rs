@@ -1,5 +1,6 @@
-//! Reads the latest change event of a topic, from which a declaration takes the schema that Connect's JSON has in it.
+//! Reads the latest change event of a topic, from which a statement takes the schema that Connect's JSON has in it.
 
+use std::collections::BTreeMap;
 use std::task::{Poll, ready};
 
 use bytes::Bytes;
@@ -19,27 +20,48 @@ use crate::response::{Error, Result};
 const DISTANCES: [i64; 4] = [16, 1_024, 65_536, i64::MAX];
 const FETCH_BYTES: i32 = 1024 * 1024;
 
-/// Adds the latest event to a registry.
-pub(crate) struct WithEvent<'a> {
-    pub(crate) registry: &'a mut dyn Registry,
-    pub(crate) event: Option<&'a Record>,
-    /// Receives the topic whose event a statement needs.
-    pub(crate) wanted: &'a mut Option<String>,
+/// Adds the latest events to a registry.
+struct WithEvents<'a> {
+    registry: &'a mut dyn Registry,
+    /// By topic, those that have been read.
+    events: &'a BTreeMap<String, Option<Record>>,
+    /// Receives another topic whose event is needed.
+    wanted: &'a mut Option<String>,
 }
 
-impl Registry for WithEvent<'_> {
+impl Registry for WithEvents<'_> {
     fn get(&mut self, query: &Query) -> Lookup {
         self.registry.get(query)
     }
 
     fn latest_record(&mut self, topic: &str, part: Part) -> Option<Bytes> {
-        *self.wanted = Some(topic.to_owned());
-        if part == Part::Key { self.event?.key.clone() } else { self.event?.value.clone() }
+        if !self.events.contains_key(topic) {
+            *self.wanted = Some(topic.to_owned());
+        }
+        let event = self.events.get(topic)?.as_ref()?;
+        if part == Part::Key { event.key.clone() } else { event.value.clone() }
+    }
+}
+
+/// Repeats an operation until it has all the schemas and events that it needs.
+pub(crate) fn with_events<T>(
+    cx: &mut Context<'_>,
+    mut operation: impl FnMut(&mut dyn Registry) -> T,
+) -> Poll<Result<T>> {
+    let mut events = BTreeMap::new();
+    loop {
+        let mut wanted = None;
+        let result = ready!(access::with_schemas(cx, |registry| {
+            operation(&mut WithEvents { registry, events: &events, wanted: &mut wanted })
+        }))?;
+        let Some(topic) = wanted else { return Poll::Ready(Ok(result)) };
+        let event = ready!(read(cx, &topic))?;
+        events.insert(topic, event);
     }
 }
 
 /// Reads as the caller. A topic that does not exist has no event.
-pub(crate) fn read(cx: &mut Context<'_>, name: &str) -> Poll<Result<Option<Record>>> {
+fn read(cx: &mut Context<'_>, name: &str) -> Poll<Result<Option<Record>>> {
     ready!(access::require(cx, [(name, Right::Read)]))?;
     let topics = ready!(Topics::describe(cx, [name]))?;
     let Some(topic) = topics.get(name) else { return Poll::Ready(Ok(None)) };

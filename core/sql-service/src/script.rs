@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::task::{Poll, ready};
 
-use tidelog_protocol::kafka::batch::Record;
 use tidelog_sql::analyze::{Analysis, Environment, analyze};
 use tidelog_sql::syntax::{self, Command, Statement};
 use tidelog_sql::{Session, SqlError};
@@ -11,7 +10,7 @@ use tidelog_sql::{Session, SqlError};
 use crate::access::{self, Right};
 use crate::call::Submission;
 use crate::context::Context;
-use crate::latest_event::{self, WithEvent};
+use crate::latest_event::with_events;
 use crate::processing_log;
 use crate::response::{Error, Result};
 use crate::settings::BODY_BYTES_MAX;
@@ -72,17 +71,8 @@ pub(crate) fn analyze_statement(
     ready!(processing_log::ensure_topic(cx, read.chain(printed)));
     let now = cx.now.wall.0;
     let seed = cx.shared.rng.next_u64();
-    // The first analysis shows whether the statement needs the latest event of a topic.
-    let mut event: Option<Option<Record>> = None;
-    loop {
-        let mut wanted = None;
-        let analysis = ready!(access::with_schemas(cx, |registry| {
-            let registry = &mut WithEvent { registry, event: event.iter().flatten().next(), wanted: &mut wanted };
-            analyze(statement, &mut Environment { catalog: &catalog, session, registry, now, seed })
-        }))?;
-        match wanted {
-            Some(topic) if event.is_none() => event = Some(ready!(latest_event::read(cx, &topic))?),
-            _ => return Poll::Ready(Ok(analysis?)),
-        }
-    }
+    let analysis = ready!(with_events(cx, |registry| {
+        analyze(statement, &mut Environment { catalog: &catalog, session, registry, now, seed })
+    }))?;
+    Poll::Ready(Ok(analysis?))
 }

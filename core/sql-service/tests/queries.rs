@@ -29,7 +29,6 @@ fn captured_table_takes_its_columns_from_the_latest_event_in_json() {
     let renamed = json!({"field": "w", "type": "int32", "parameters": {"tidelog.former.names": r#"["v"]"#}});
     let added = json!({"field": "x", "type": "int32", "default": 7});
     produce(&mut it, json!([id, renamed, added]), json!({"id": 2, "w": 3, "x": 4}));
-    it.ok(declare);
     assert_eq!(it.rows("SELECT * FROM c ORDER BY id LIMIT 9;"), json!([[1, 2, 7], [2, 3, 4]]));
 }
 

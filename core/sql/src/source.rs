@@ -123,6 +123,20 @@ impl Source {
         self.value_format.envelope.is_some()
     }
 
+    /// Returns whether it is captured, and follows the columns of the database's table.
+    pub(crate) fn infers_columns(&self) -> bool {
+        self.value_format.envelope.as_ref().is_some_and(|envelope| envelope.infers_columns)
+    }
+
+    /// Returns whether the input of a query is this definition, perhaps with the columns that its database has added.
+    pub fn defines(&self, input: &Self) -> bool {
+        self == input
+            || self.infers_columns()
+                && input.infers_columns()
+                && self.topic == input.topic
+                && input.columns.starts_with(&self.columns)
+    }
+
     pub(crate) fn is_table(&self) -> bool {
         self.kind == SourceKind::Table
     }

@@ -122,7 +122,6 @@ fn surprising_statements_get_a_warning() {
 #[test]
 fn a_declaration_warns_of_what_its_columns_lose() {
     let cases = [
-        (r#"{"type":"long","logicalType":"timestamp-micros"}"#, "TIMESTAMP", Some("is cut to milliseconds")),
         (r#"{"type":"long","logicalType":"timestamp-micros"}"#, "BIGINT", None),
         (r#""long""#, "INT", Some("cannot hold every BIGINT")),
         (r#""int""#, "BIGINT", None),

@@ -197,3 +197,54 @@ fn avro_record_inside_itself_is_a_string_with_its_json() {
     task.engine.push(0, record(0, "", payload));
     assert_eq!(task.step().records[0].value.as_deref().unwrap(), br#"{"NEXT":"{\"next\":null,\"n\":0.5}","N":1.0}"#);
 }
+
+#[test]
+fn only_a_new_column_is_refused_if_it_would_cut_microseconds() {
+    let declare = |name: &str, columns: &str| {
+        format!("CREATE OR REPLACE STREAM {name} ({columns}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');")
+    };
+    let mut server = Server::default();
+    server.execute(&declare("s", "x TIMESTAMP")).unwrap();
+    let schema = r#"{"type":"record","name":"R","fields":[
+        {"name":"x","type":{"type":"long","logicalType":"timestamp-micros"}},
+        {"name":"y","type":{"type":"long","logicalType":"time-micros"}}]}"#;
+    server.registry.add("s-value", None, Schema::parse(SchemaType::Avro, schema, &[]).unwrap());
+    server.execute(&declare("s", "x TIMESTAMP")).unwrap();
+    for (statement, remedy) in
+        [(declare("n", "x TIMESTAMP"), "TIMESTAMP(6)"), ("ALTER STREAM s ADD COLUMN y TIME".to_owned(), "TIME(6)")]
+    {
+        let error = server.execute(&statement).unwrap_err().to_string();
+        assert!(error.contains(&format!("declare it as {remedy}")), "{error}");
+    }
+    server.execute(&declare("s", "x TIMESTAMP, y TIME(6)")).unwrap();
+    server.execute(&format!("SET 'tidelog.semantics'='ksqldb'; {}", declare("n", "x TIMESTAMP"))).unwrap();
+}
+
+#[test]
+fn an_added_column_changes_only_the_queries_whose_statements_are_new() {
+    let register = |server: &mut Server, names: &[&str]| {
+        let fields = Vec::from_iter(names.iter().map(|name| format!(r#"{{"name":"{name}","type":"int"}}"#))).join(",");
+        let row = format!(r#"{{"type":"record","name":"V","fields":[{fields}]}}"#);
+        let fields = format!(r#"{{"name":"after","type":{row}}},{{"name":"op","type":"string"}}"#);
+        let event = format!(r#"{{"type":"record","name":"E","fields":[{fields}]}}"#);
+        server.registry.add("c-value", None, Schema::parse(SchemaType::Avro, &event, &[]).unwrap());
+    };
+    let width = |server: &Server, name: &str| server.catalog.sources()[name].source.columns.len();
+    let script = "CREATE OR REPLACE TABLE c (id INT PRIMARY KEY) WITH (KAFKA_TOPIC='c', ENVELOPE='DEBEZIUM');
+        CREATE OR REPLACE TABLE o AS SELECT * FROM c;";
+    let later = "CREATE OR REPLACE TABLE p AS SELECT * FROM c;";
+    let mut server = Server::default();
+    register(&mut server, &["id", "v"]);
+    server.execute(script).unwrap();
+    register(&mut server, &["id", "v", "x"]);
+    server.execute(later).unwrap();
+    assert_eq!([width(&server, "o"), width(&server, "p")], [2, 3]);
+
+    register(&mut server, &["id", "v", "x", "y"]);
+    let before = server.catalog.clone();
+    server.execute(&format!("{script}{later}")).unwrap();
+    assert_eq!(server.catalog, before);
+
+    server.execute("CREATE OR REPLACE TABLE o AS SELECT id, v, y FROM c").unwrap();
+    assert_eq!(width(&server, "o"), 3);
+}

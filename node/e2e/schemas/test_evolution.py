@@ -70,7 +70,8 @@ def test_each_version_reads_the_records_of_all_versions(node: Node, schema_type:
                 assert_same(expected, topic.query(f"{topic.name}_{number}"))
             if declared := [it for it in fields if it.type in DEBEZIUM]:
                 with failures.of(f"SQL with Debezium's types of version {number}"):
-                    topic.declare(stream := f"{topic.name}_declared_{number}", debezium_columns(declared))
+                    stream = f"{topic.name}_declared_{number}"
+                    topic.declare(stream, debezium_columns(declared), semantics="ksqldb")
                     assert_same(debezium_rows(declared, records), topic.query(stream))
         with failures.of("consume"):
             assert_same(as_written("plain"), topic.read_with_command("plain"), False)
@@ -93,7 +94,8 @@ def test_declared_columns_convert_the_types_of_debezium(node: Node, schema_type:
     with contextlib.closing(topic.consumer), failures.of("serializer"):
         topic.write_with_serializer()
         with failures.of("CREATE"):
-            assert topic.declare(topic.name, debezium_columns(fields))["warnings"], "nothing warns of the lost digits"
+            declared = topic.declare(topic.name, debezium_columns(fields), semantics="ksqldb")
+            assert declared["warnings"], "nothing warns of the lost digits"
         with failures.of("SQL query"):
             assert_same(rows, topic.query(topic.name))
         with failures.of("SQL insert"):

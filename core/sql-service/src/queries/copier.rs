@@ -80,7 +80,7 @@ impl Job for Copier {
         }
         let cluster = cx.cluster();
         let is_defined = copy.as_ref().is_some_and(|LocalCopy { table, topic, .. }| {
-            cluster.catalog().sources().get(&table.name).is_some_and(|it| it.source == *table)
+            cluster.catalog().sources().get(&table.name).is_some_and(|it| it.source.defines(table))
                 && topic == cluster.results_topic(&table.name).as_ref().map_or(&table.topic, |it| &it.name)
         });
         match copy {

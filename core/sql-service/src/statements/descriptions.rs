@@ -7,6 +7,7 @@ use std::task::{Poll, ready};
 
 use serde_json::{Value as Json, json};
 use tidelog_client::Offset;
+use tidelog_sql::analyze::add_new_columns;
 use tidelog_sql::catalog::{Catalog, Definition, Query};
 use tidelog_sql::format::KeyWindow;
 use tidelog_sql::plan::Plan;
@@ -17,6 +18,7 @@ use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
 use crate::access::{self, Right, Topics};
 use crate::context::{Context, QueryKind, Transient};
 use crate::lag::{self, Measurement};
+use crate::latest_event::with_events;
 use crate::processing_log;
 use crate::response::{Error, Result, excerpt};
 
@@ -259,7 +261,12 @@ pub(super) fn describe(cx: &mut Context<'_>, name: &str, is_extended: bool) -> P
     let view = ready!(View::read(cx, Some(name), is_extended))?;
     let dropped = || Error::bad_statement(format!("The stream or table {} does not exist", excerpt(name)));
     let definition = view.sources().find(|it| it.source.name == name).ok_or_else(dropped)?;
-    Poll::Ready(Ok(json!({ "@type": "sourceDescription", "sourceDescription": view.source(definition) })))
+    let mut definition = definition.clone();
+    // A caller who cannot read the topic's latest schema gets the declared columns.
+    if let Ok(Ok(Some(current))) = ready!(with_events(cx, |registry| add_new_columns(&definition.source, registry))) {
+        definition.source = current;
+    }
+    Poll::Ready(Ok(json!({ "@type": "sourceDescription", "sourceDescription": view.source(&definition) })))
 }
 
 pub(super) fn explain(cx: &mut Context<'_>, plan: &Plan, id: Option<&str>, statement: &str) -> Poll<Result<Json>> {

@@ -1,4 +1,4 @@
-//! Declares a stream or table on a topic with change events: `ENVELOPE='DEBEZIUM'`.
+//! Finds the columns of a stream or table on a topic with change events: `ENVELOPE='DEBEZIUM'`.
 
 use std::sync::Arc;
 
@@ -6,12 +6,16 @@ use tidelog_schemas::SchemaType;
 use tidelog_schemas::client::{Query, Registered};
 use tidelog_schemas::wire::SchemaId;
 
+use super::create::validate;
 use super::environment::Environment;
 use super::properties::Properties;
+use crate::catalog::{Catalog, Definition, Edit};
 use crate::error::{DataError, Result, SqlError, excerpt};
-use crate::format::{self, Envelope, EventSchema, Format, FormatKind, Lookup, Part};
+use crate::format::{self, Envelope, EventSchema, Format, FormatKind, Lookup, Part, Registry};
 use crate::source::{Column, Role, Source};
-use crate::types::Field;
+use crate::syntax::Statement;
+use crate::syntax::ast::Body;
+use crate::types::{Field, SqlType};
 
 pub(super) const ENVELOPE: &str = "ENVELOPE";
 
@@ -27,8 +31,8 @@ pub(super) fn has_envelope(properties: &Properties<'_>) -> Result<bool> {
     }
 }
 
-fn find_schema(query: &Query, env: &mut Environment<'_>) -> Result<Option<Arc<Registered>>> {
-    match env.registry.get(query) {
+fn find_schema(query: &Query, registry: &mut dyn Registry) -> Result<Option<Arc<Registered>>> {
+    match registry.get(query) {
         Lookup::Found(found) => Ok(Some(found)),
         Lookup::Refused(_) => Ok(None),
         Lookup::Pending => Err(SqlError::needs_schema()),
@@ -40,7 +44,7 @@ pub(super) fn formats(topic: &str, properties: &Properties<'_>, env: &mut Enviro
     let mut format = |part: Part| {
         let mut kind = FormatKind::Json;
         if properties.format_kind(part)?.is_none()
-            && let Some(latest) = find_schema(&Query::latest(part.subject(topic)), env)?
+            && let Some(latest) = find_schema(&Query::latest(part.subject(topic)), env.registry)?
         {
             kind = match latest.schema.schema_type() {
                 SchemaType::Avro => FormatKind::Avro,
@@ -60,12 +64,12 @@ pub(super) fn formats(topic: &str, properties: &Properties<'_>, env: &mut Enviro
 }
 
 /// Returns the current schema of a part, and notes it in its format.
-fn schema_of(source: &mut Source, part: Part, env: &mut Environment<'_>) -> Result<Option<EventSchema>> {
+fn schema_of(source: &mut Source, part: Part, registry: &mut dyn Registry) -> Result<Option<EventSchema>> {
     let format = if part == Part::Key { &mut source.key_format } else { &mut source.value_format };
     if format.kind == FormatKind::Json {
-        let Some(bytes) = env.registry.latest_record(&source.topic, part) else { return Ok(None) };
-        if part == Part::Value {
-            format.envelope = Some(Envelope::of_latest(&bytes));
+        let Some(bytes) = registry.latest_record(&source.topic, part) else { return Ok(None) };
+        if let Some(envelope) = &mut format.envelope {
+            envelope.set_latest(&bytes);
         }
         return Ok(EventSchema::embedded(&bytes));
     }
@@ -74,7 +78,7 @@ fn schema_of(source: &mut Source, part: Part, env: &mut Environment<'_>) -> Resu
     }
     let latest = Query::latest(part.subject(&source.topic));
     let query = format.schema_id.map_or(latest, |id| format::by_id(SchemaId::Id(id)));
-    let Some(found) = find_schema(&query, env)? else { return Ok(None) };
+    let Some(found) = find_schema(&query, registry)? else { return Ok(None) };
     if let SchemaId::Id(id) = found.id {
         format.reader_id = Some(id);
     }
@@ -95,9 +99,12 @@ pub(super) fn complete(source: &mut Source, env: &mut Environment<'_>) -> Result
     let catalog = env.catalog;
     let old = catalog.sources().get(&source.name).map(|old| &old.source);
     let old = old.filter(|old| old.is_captured() && old.topic == source.topic);
-    let key = schema_of(source, Part::Key, env)?;
-    let value = schema_of(source, Part::Value, env)?;
+    let key = schema_of(source, Part::Key, env.registry)?;
+    let value = schema_of(source, Part::Value, env.registry)?;
     let has_values = !source.positions(Part::Value).is_empty();
+    if let (Some(value), true) = (&value, source.value_format.is_exact) {
+        refuse_cut_times(source, old.map_or(&[], |old| &old.columns), &value.row_columns().unwrap_or_default())?;
+    }
     if source.positions(Part::Key).is_empty() && (source.is_table() || !has_values) {
         let fields = match (old, &key) {
             (Some(old), _) => old.fields(Part::Key),
@@ -113,26 +120,94 @@ pub(super) fn complete(source: &mut Source, env: &mut Environment<'_>) -> Result
     let row = value.as_ref().map(EventSchema::row_columns).transpose();
     let row = row.map_err(|error| unfit(&source.topic, Part::Value, &error))?;
     if !has_values {
-        // The columns of a replaced definition stay as they are, so that the same queries can be repeated.
+        // A repeated statement keeps its columns. The queries find those that were added since.
         source.columns.extend(columns(old.map_or(Vec::new(), |old| old.fields(Part::Value)), Role::Value));
         if row.is_none() && source.columns.is_empty() {
             return Err(SqlError::new(format!("The topic {} has no change event with a schema", source.topic))
                 .hint("Declare the columns, or wait until the connector has written a row."));
         }
-        let mut added = row.unwrap_or_default();
-        let names: Vec<String> = added.iter().map(|field| field.name.clone()).collect();
-        added.retain(|field| {
-            // A column follows a rename, unless another field has taken its name.
-            let follows = |name: &String| {
-                !names.contains(name) && value.as_ref().is_some_and(|value| value.was_named(&field.name, name))
-            };
-            !source.columns.iter().any(|it| it.field.name == field.name || follows(&it.field.name))
-        });
-        source.columns.extend(columns(added, Role::Value));
+        if let (Some(value), false) = (&value, old.is_some_and(Source::infers_columns)) {
+            append_columns(source, value)?;
+        }
+        source.value_format.envelope.iter_mut().for_each(|envelope| envelope.infers_columns = true);
     }
     if source.is_table() && source.positions(Part::Key).is_empty() {
         return Err(SqlError::new(format!("The change events in {} have no key with a schema", source.topic))
             .hint("Declare the PRIMARY KEY. If the database's table has none, use CREATE STREAM."));
     }
     Ok(())
+}
+
+/// Fails if a declared column that is not `existing` has milliseconds where its field in the `row` has microseconds.
+fn refuse_cut_times(source: &Source, existing: &[Column], row: &[Field]) -> Result<()> {
+    fn cuts(declared: &SqlType, own: &SqlType) -> bool {
+        match (declared, own) {
+            (SqlType::Array(declared), SqlType::Array(own)) => cuts(declared, own),
+            _ => own.has_micros() && declared.is_temporal() && !declared.has_micros(),
+        }
+    }
+    for column in source.columns.iter().filter(|column| !existing.contains(column)) {
+        let Field { name, ty } = &column.field;
+        if let Some(own) = row.iter().find(|own| own.name.eq_ignore_ascii_case(name) && cuts(ty, &own.ty)) {
+            let message = format!("The column {} cannot hold the microseconds of its field", excerpt(&column.field));
+            return Err(SqlError::new(message).hint(format!("Declare it as {}.", own.ty)));
+        }
+    }
+    Ok(())
+}
+
+/// Appends the fields of the row that no column stands for.
+fn append_columns(source: &mut Source, value: &EventSchema) -> Result<()> {
+    let mut added = value.row_columns().map_err(|error| unfit(&source.topic, Part::Value, &error))?;
+    let names: Vec<String> = added.iter().map(|field| field.name.clone()).collect();
+    added.retain(|field| {
+        // A column follows a rename, unless another field has taken its name.
+        let follows = |name: &String| !names.contains(name) && value.was_named(&field.name, name);
+        !source.columns.iter().any(|it| it.field.name == field.name || follows(&it.field.name))
+    });
+    source.columns.extend(columns(added, Role::Value));
+    Ok(())
+}
+
+/// Returns a captured stream or table with the columns that its database has added, if there are any.
+pub fn add_new_columns(source: &Source, registry: &mut dyn Registry) -> Result<Option<Source>> {
+    if !source.infers_columns() {
+        return Ok(None);
+    }
+    let mut current = source.clone();
+    let Some(value) = schema_of(&mut current, Part::Value, registry)? else { return Ok(None) };
+    append_columns(&mut current, &value)?;
+    Ok((current.columns.len() > source.columns.len()).then_some(current))
+}
+
+/// Returns the catalog as the query of a statement sees it, if a captured input has got columns since its declaration.
+pub(super) fn current_catalog(statement: &Statement, env: &mut Environment<'_>) -> Result<Option<Catalog>> {
+    let catalog = env.catalog;
+    let body = if let Body::Explain(body) = &statement.body { body } else { &statement.body };
+    let (query, running) = match body {
+        Body::Query(query) | Body::InsertSelect { query, .. } => (Some(&**query), None),
+        Body::Create(create) => (create.query.as_ref(), catalog.writers(&create.name.text).find(|it| !it.is_insert)),
+        _ => return Ok(None),
+    };
+    let mut current: Option<Catalog> = None;
+    for relation in query.iter().flat_map(|query| query.relations()) {
+        let Some(old) = catalog.sources().get(&relation.source.text) else { continue };
+        // A replacement starts from the columns that the running query has, and a repeated statement keeps to them.
+        let mut inputs = running.iter().flat_map(|query| &query.plan.inputs).map(|input| &input.source);
+        let known = inputs.find(|it| it.name == old.source.name && old.source.defines(it)).unwrap_or(&old.source);
+        let is_repeated = running.is_some_and(|query| query.statement == statement.text);
+        let mut source = match if is_repeated { None } else { add_new_columns(known, env.registry)? } {
+            Some(source) => source,
+            None if *known == old.source => continue,
+            None => known.clone(),
+        };
+        validate(&source, relation.source.position)?;
+        // With the time of the latest event, no two pull queries would share their copy of the table.
+        if let (Some(envelope), true) = (&mut source.value_format.envelope, statement.is_query()) {
+            envelope.time = None;
+        }
+        let edit = Edit::Source(source.name.clone(), Some(Box::new(Definition { source, ..old.clone() })));
+        current.get_or_insert_with(|| catalog.clone()).apply(edit);
+    }
+    Ok(current)
 }

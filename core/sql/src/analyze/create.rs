@@ -61,7 +61,7 @@ pub(super) fn declare(create: &Create, statement: &str, env: &mut Environment<'_
         require_no_query(old, env.catalog)?;
         check_definition(&old.source, &source)?;
         // A repeated statement changes no definition, and so restarts no query.
-        if old.source.columns == source.columns {
+        if old.source.columns == source.columns && old.source.infers_columns() == source.infers_columns() {
             source.key_format.reader_id = old.source.key_format.reader_id;
             source.value_format.reader_id = old.source.value_format.reader_id;
             source.value_format.envelope.clone_from(&old.source.value_format.envelope);
@@ -101,6 +101,10 @@ pub(super) fn alter(old: &Definition, added: &[ColumnDefinition], name: &Name, c
             excerpt(&name.text)
         );
         return Err(SqlError::new(message).hint("DROP it, and create it again."));
+    }
+    if old.source.infers_columns() {
+        let message = format!("Cannot add a column to {}, which has those of its change events", excerpt(&name.text));
+        return Err(SqlError::new(message).hint("Add it in the database. New queries then have it."));
     }
     let mut new = old.clone();
     new.source.columns.extend(columns(added, catalog)?);

@@ -24,6 +24,7 @@ mod sums;
 mod time_unit;
 
 pub use action::{Action, Analysis, Change, NewRecord, Partitions, TopicSpec};
+pub use captured::add_new_columns;
 pub(crate) use create::columns as declared_columns;
 pub use environment::Environment;
 pub(crate) use environment::find_source;

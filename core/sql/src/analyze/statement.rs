@@ -7,7 +7,7 @@ use super::environment::{Environment, find_source, resolve_type};
 use super::insert::insert_values;
 use super::properties::Properties;
 use super::query::{self, plan_transient};
-use super::{persistent, replace, sums};
+use super::{captured, persistent, replace, sums};
 use crate::catalog::{Catalog, Definition, Edit, Query};
 use crate::error::{Position, Result, SqlError, excerpt, list};
 use crate::format;
@@ -19,6 +19,14 @@ use crate::types::SqlType;
 
 /// Checks a statement, and returns what to do for it. Every error has a position.
 pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analysis> {
+    let current = captured::current_catalog(statement, env).map_err(|error| error.at(statement.position))?;
+    let env = &mut Environment {
+        catalog: current.as_ref().unwrap_or(env.catalog),
+        session: env.session,
+        registry: &mut *env.registry,
+        now: env.now,
+        seed: env.seed,
+    };
     let mut warnings = Vec::new();
     let action = action(statement, env, &mut warnings).map_err(|error| error.at(statement.position))?;
     let edits = if let Action::Change(change) = &action { &change.edits[..] } else { &[] };
@@ -35,11 +43,13 @@ pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analy
         warnings.extend(replace::warnings(new, env.catalog));
         if edits.len() == 1 {
             warnings.extend(merged_updates(&new.source, env.catalog));
+            let old = env.catalog.sources().get(&new.source.name);
             for part in PARTS {
                 warnings.extend(
                     format::losses(
                         new.source.format(part),
                         &new.source.fields(part),
+                        old.map_or(0, |old| old.source.positions(part).len()),
                         &new.source.topic,
                         part,
                         env.registry,

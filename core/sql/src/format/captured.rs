@@ -63,10 +63,11 @@ impl EventSchema {
 
 impl Envelope {
     /// Keeps what a value in JSON tells about the table's columns.
-    pub(crate) fn of_latest(value: &[u8]) -> Self {
-        let Some(wrapped) = Wrapped::parse(value) else { return Self::default() };
+    pub(crate) fn set_latest(&mut self, value: &[u8]) {
+        let Some(wrapped) = Wrapped::parse(value) else { return };
         let event = ChangeEvent::of_json(wrapped.payload.as_bytes(), &mut |_| {});
-        Self { schema: Some(wrapped.schema.to_owned()), time: event.ok().and_then(|event| event.time) }
+        self.schema = Some(wrapped.schema.to_owned());
+        self.time = event.ok().and_then(|event| event.time);
     }
 }
 

@@ -20,7 +20,9 @@ pub(crate) struct Envelope {
     /// The event's `schema`.
     pub(super) schema: Option<String>,
     /// Its [time](ChangeEvent::time).
-    pub(super) time: Option<i64>,
+    pub(crate) time: Option<i64>,
+    /// Whether the value columns are taken from the schema. A new query then also has those that were added since.
+    pub(crate) infers_columns: bool,
 }
 
 /// The values of `op`.

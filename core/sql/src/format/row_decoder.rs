@@ -355,7 +355,11 @@ impl RowDecoder {
     /// fields `written`.
     fn has_vanished(&self, field: usize, id: Option<SchemaId>, written: &[Name]) -> bool {
         let Some(Declared { names, .. }) = &self.declared else { return false };
-        let Some(position) = find(names.iter().map(|name| &**name), &self.row_fields[field].name) else { return false };
+        let Some(position) = find(names.iter().map(|name| &**name), &self.row_fields[field].name) else {
+            // An inferred column is from an earlier schema, whereas a declared one may not have been added yet.
+            let is_inferred = self.format.envelope.as_ref().is_some_and(|envelope| envelope.infers_columns);
+            return is_inferred && !names.is_empty() && names.iter().all(|name| written.contains(name));
+        };
         let declared_at = self.format.envelope.as_ref().and_then(|envelope| envelope.time);
         let is_newer = match (id, self.format.schema_id.or(self.format.reader_id)) {
             (Some(SchemaId::Id(id)), Some(declared)) => id > declared,

@@ -226,8 +226,9 @@ class Topic:
         self.declare(self.name, properties=f", VALUE_SCHEMA_ID={self.schema_id()}{message}")
         return self.query(self.name)
 
-    def declare(self, stream: str, columns: str = "", properties: str = "") -> Any:
-        return self.node.sql.run(f"""CREATE STREAM IF NOT EXISTS {stream} {columns} WITH (KAFKA_TOPIC='{self.name}',
+    def declare(self, stream: str, columns: str = "", properties: str = "", semantics: str = "standard") -> Any:
+        return self.node.sql.run(f"""SET 'tidelog.semantics'='{semantics}';
+            CREATE STREAM IF NOT EXISTS {stream} {columns} WITH (KAFKA_TOPIC='{self.name}',
             KEY_FORMAT='NONE', VALUE_FORMAT='{self.sql_format}'{properties});""")
 
     def query(self, stream: str) -> list[Any]:
