@@ -174,9 +174,7 @@ fn add_join(
     let mut guard = if needs_guard { guard(&left, &rows.joins, scope) } else { None };
     // In a full join, a left row whose column is NULL has the key NULL. A table cannot have several such rows.
     if clause.kind == JoinKind::Full && guard.take().is_some() {
-        if source.is_table() {
-            return Err(full_join_on_null(&left));
-        }
+        require_stream(source, &left)?;
         left_key = &left;
     }
     if let JoinMethod::TableTable { required } = &mut method {
@@ -198,10 +196,14 @@ fn add_join(
     Ok(())
 }
 
-fn full_join_on_null(keys: &[Expr]) -> SqlError {
+/// Checks the right side of a full join whose left `keys` can be NULL.
+fn require_stream(source: &Source, keys: &[Expr]) -> Result<()> {
+    if !source.is_table() {
+        return Ok(());
+    }
     let message =
         format!("A FULL join of tables cannot be on {}, which an outer join can leave NULL", excerpt(list(keys)));
-    SqlError::new(message).hint("Create a table from the earlier joins, and join on its key.")
+    Err(SqlError::new(message).hint("Create a table from the earlier joins, and join on its key."))
 }
 
 /// Returns the condition that none of `keys` is NULL, if one of the `earlier` joins can have made it so.

@@ -1,6 +1,7 @@
 //! Checks a statement against a catalog, and decides what the host must do for it. Nothing is changed here.
 
 mod action;
+mod added_columns;
 mod binder;
 mod call;
 mod captured;

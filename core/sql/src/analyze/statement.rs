@@ -1,13 +1,14 @@
 //! The entry point, and the statements that only edit the catalog.
 
 use super::action::{Action, Analysis, Change};
+use super::added_columns::current_catalog;
 use super::call::find_function;
 use super::create::{PARTS, alter, declare};
 use super::environment::{Environment, find_source, resolve_type};
 use super::insert::insert_values;
 use super::properties::Properties;
 use super::query::{self, plan_transient};
-use super::{captured, persistent, replace, sums};
+use super::{persistent, replace, sums};
 use crate::catalog::{Catalog, Definition, Edit, Query};
 use crate::error::{Position, Result, SqlError, excerpt, list};
 use crate::format;
@@ -19,7 +20,7 @@ use crate::types::SqlType;
 
 /// Checks a statement, and returns what to do for it. Every error has a position.
 pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analysis> {
-    let current = captured::current_catalog(statement, env).map_err(|error| error.at(statement.position))?;
+    let current = current_catalog(statement, env).map_err(|error| error.at(statement.position))?;
     let env = &mut Environment {
         catalog: current.as_ref().unwrap_or(env.catalog),
         session: env.session,
