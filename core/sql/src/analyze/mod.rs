@@ -1,6 +1,7 @@
 //! Checks a statement against a catalog, and decides what the host must do for it. Nothing is changed here.
 
 mod action;
+mod added_columns;
 mod binder;
 mod call;
 mod captured;
@@ -24,6 +25,7 @@ mod sums;
 mod time_unit;
 
 pub use action::{Action, Analysis, Change, NewRecord, Partitions, TopicSpec};
+pub use captured::add_new_columns;
 pub(crate) use create::columns as declared_columns;
 pub use environment::Environment;
 pub(crate) use environment::find_source;
