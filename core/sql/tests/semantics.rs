@@ -128,6 +128,6 @@ fn what_an_earlier_release_cannot_read_has_version_4() {
 #[test]
 fn flink_gets_the_group_null_and_three_values() {
     let query = "SET 'tidelog.engine'='flink'; CREATE TABLE o AS SELECT w, MAX(k) FROM t WHERE NOT (w = 1) GROUP BY w";
-    let script = Server::with_sources().plan(query).flink.unwrap().insert;
+    let script = Server::with_sources().plan(query).flink.unwrap().statements(&Default::default()).concat();
     assert!(script.contains("'004E554C4C'") && script.contains("IS NULL)) THEN CAST(NULL AS BOOLEAN)"), "{script}");
 }

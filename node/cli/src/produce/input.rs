@@ -117,10 +117,9 @@ impl<'a> Parser<'a> {
         }
         // Exports that an editor has saved may have been concatenated.
         let line = line.strip_prefix(UTF8_BOM).unwrap_or(line);
-        let Exported { partition: original, offset, mut record } =
-            record_json::parse(line).map_err(|error| {
-                format!("is not a record ({error}): --from-json reads one object per line, as `consume --json` prints")
-            })?;
+        let Exported { partition: original, offset, mut record } = record_json::parse(line).map_err(|error| {
+            format!("is not a record ({error}): --from-json reads one object per line, as `consume --json` prints")
+        })?;
         if matches!(&record.headers[..], [(name, _)] if name == Consumed::OMITTED_HEADERS) {
             let name = Consumed::OMITTED_HEADERS;
             return Err(format!("lacks its headers, which were too many to export: remove the line or its {name}"));
