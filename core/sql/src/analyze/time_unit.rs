@@ -6,15 +6,15 @@ use std::num::NonZeroU32;
 use super::environment::Environment;
 use crate::error::Result;
 use crate::expr::Op;
-use crate::format;
+use crate::format::{self, Part};
 use crate::plan::{Plan, Target};
-use crate::source::Source;
+use crate::source::{Role, Source};
 use crate::types::SqlType;
 
 /// Sets the unit of the TIMESTAMP column of a declaration.
 pub(super) fn set_declared(source: &mut Source, env: &mut Environment<'_>) -> Result<()> {
     let Some(column) = counting_column(source) else { return Ok(()) };
-    let per_milli = format::units_per_milli(source, column, &[], env.registry)?;
+    let per_milli = unit_in_schema(source, column, &[], env)?;
     source.timestamp.iter_mut().for_each(|timestamp| timestamp.per_milli = per_milli);
     Ok(())
 }
@@ -27,6 +27,17 @@ pub(super) fn set_selected(plan: &mut Plan, env: &mut Environment<'_>) -> Result
         sink.timestamp.iter_mut().for_each(|timestamp| timestamp.per_milli = timestamp.per_milli.or(per_milli));
     }
     Ok(())
+}
+
+fn unit_in_schema(
+    source: &Source,
+    column: usize,
+    path: &[usize],
+    env: &mut Environment<'_>,
+) -> Result<Option<NonZeroU32>> {
+    let column = &source.columns[column];
+    let format = source.format(if column.role == Role::Key { Part::Key } else { Part::Value });
+    Ok(format::units_per_milli(format, &column.field, path, env.registry)?)
 }
 
 fn counting_column(source: &Source) -> Option<usize> {
@@ -43,7 +54,7 @@ fn trace(plan: &Plan, mut column: usize, env: &mut Environment<'_>) -> Result<Op
         let Some((source, position)) = copied_column(plan, column, &mut path) else { return Ok(None) };
         match env.catalog.writers(&source.name).find(|query| !query.is_insert) {
             Some(query) => plan = &query.plan,
-            None => return Ok(format::units_per_milli(source, position, &path, env.registry)?),
+            None => return unit_in_schema(source, position, &path, env),
         }
         column = position;
     }

@@ -15,7 +15,6 @@ use super::shape::{Inference, inferred, member_at, wanted};
 use super::spec::{Format, FormatKind};
 use super::{avro, json_schema, protobuf};
 use crate::error::{DataError, excerpt};
-use crate::source::{Role, Source};
 use crate::types::{Field, SqlType};
 
 /// How many versions of a subject are searched for the former names of a field.
@@ -63,15 +62,13 @@ pub(super) fn declared_shape(format: &Format, registry: &mut dyn Registry) -> Re
 /// Returns how many units of a column are a millisecond, if its schema names a shorter unit. `path` has the positions of
 /// the fields inside the column.
 pub(crate) fn units_per_milli(
-    source: &Source,
-    column: usize,
+    format: &Format,
+    column: &Field,
     path: &[usize],
     registry: &mut dyn Registry,
 ) -> Result<Option<NonZeroU32>, CodecError> {
-    let column = &source.columns[column];
-    let format = source.format(if column.role == Role::Key { Part::Key } else { Part::Value });
     let Some(whole) = declared_shape(format, registry)? else { return Ok(None) };
-    let mut fields = vec![&column.field];
+    let mut fields = vec![column];
     for index in path {
         fields.extend(fields.last().copied().and_then(|field| field.ty.fields().get(*index)));
     }
