@@ -164,7 +164,7 @@ impl Session {
     }
 
     pub(crate) fn skips_mismatches(&self) -> bool {
-        self.get(SKIP_MISMATCHES).map_or(self.semantics().is_ksqldb(), |value| value == "true")
+        self.get(SKIP_MISMATCHES).map_or(self.get(SEMANTICS) == Some("ksqldb"), |value| value == "true")
     }
 
     pub(crate) fn writes_every_update(&self) -> bool {

@@ -110,6 +110,22 @@ fn a_replacement_keeps_the_semantics_of_its_definition() {
 }
 
 #[test]
+fn a_plan_of_an_earlier_release_does_not_skip_mismatches() {
+    let query = "CREATE STREAM o AS SELECT * FROM a";
+    let plan = |setting: &str| earlier_release().plan(&format!("{setting} {query}"));
+    assert_eq!(plan(""), plan("SET 'tidelog.skip.mismatches'='false';"));
+    assert_eq!(plan("SET 'tidelog.semantics'='ksqldb';"), plan("SET 'tidelog.skip.mismatches'='true';"));
+}
+
+#[test]
+fn a_replacement_stores_its_error_tolerance() {
+    let query = "CREATE OR REPLACE STREAM o AS SELECT * FROM a";
+    let mut server = Server::with_sources();
+    server.execute(&format!("{query}; SET 'errors.tolerance'='all'; {query}")).unwrap();
+    assert_eq!(server.catalog.queries().values().next().unwrap().settings["errors.tolerance"], "all");
+}
+
+#[test]
 fn what_an_earlier_release_cannot_read_has_version_4() {
     let queries = [
         ("STREAM o AS SELECT k, FROM_UNIXTIME(v) AS d FROM a", 1),

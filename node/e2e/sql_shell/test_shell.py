@@ -187,6 +187,8 @@ def test_apply_reports_a_query_that_it_replaces_or_creates_again(node: Node) -> 
     apply(script)
     assert "COPIES: unchanged" in apply("SET 'auto.offset.reset'='earliest'; SET 'tidelog.engine'='native';" + script)
     assert "tidelog.engine: native -> flink" in apply("SET 'tidelog.engine'='flink';" + script, "--dry-run")
+    tolerant = "SET 'errors.tolerance'='all';" + script
+    assert "COPIES: changed" in apply(tolerant) and "COPIES: unchanged" in apply(tolerant)
     strict = "SET 'errors.tolerance'='none';" + script
     assert "COPIES: changed" in apply(strict) and "COPIES: unchanged" in apply(strict)
     [query] = set(re.findall(r"CSAS_COPIES_\d+", node.sql("SHOW QUERIES;")))

@@ -105,7 +105,8 @@ pub(super) fn properties(cx: &Context<'_>, session: &Session) -> Json {
     let settings = &cx.shared.settings;
     let mut all = BTreeMap::from([
         ("auto.offset.reset", "latest"),
-        ("errors.tolerance", "all"),
+        // Without a value, it skips records and fails aggregations, so neither `all` nor `none` is the default.
+        ("errors.tolerance", ""),
         ("tidelog.semantics", "standard"),
         ("ksql.service.id", settings.names.id()),
     ]);

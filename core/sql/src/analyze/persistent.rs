@@ -21,7 +21,7 @@ use crate::flink;
 use crate::format::{self, Format, FormatKind, Nullable, Part};
 use crate::plan::{Options, Output, Plan, Target};
 use crate::semantics::Semantics;
-use crate::session::{SKIP_MISMATCHES, TOPIC_PREFIX};
+use crate::session::{SKIP_MISMATCHES, TOLERANCE, TOPIC_PREFIX};
 use crate::source::{Column, Role, Source, SourceKind};
 use crate::syntax::ast::{self, Create, Name, Property};
 use crate::types::Field;
@@ -221,8 +221,10 @@ pub(super) fn create(
         plan.options.meets_first_rows &=
             running.plan.options.meets_first_rows || running.plan.options.table_history.is_none();
     }
+    // `tidelog apply` compares this setting with the stored one, also where it has no effect on the plan.
+    let has_tolerance = |query: &Query| query.settings.get(TOLERANCE) == env.session.settings().get(TOLERANCE);
     match running {
-        Some(running) if running.plan == plan => {
+        Some(running) if running.plan == plan && has_tolerance(running) => {
             let message = format!("The query {} is unchanged", running.id);
             return Ok(Change { query_id: Some(running.id.clone()), ..Change::new(message, Vec::new()) });
         }

@@ -22,8 +22,7 @@ const REPLACEABLE_SETTINGS: [&str; 5] = ["errors.", "ksql.fail.", "ksql.function
 /// A replacement keeps this setting of its definition.
 const SEMANTICS: &str = "tidelog.semantics";
 /// The values that mean the same as no value.
-const DEFAULTS: [(&str, &str); 3] =
-    [("errors.tolerance", "all"), ("tidelog.engine", "native"), ("tidelog.flink.parallelism", "1")];
+const DEFAULTS: [(&str, &str); 2] = [("tidelog.engine", "native"), ("tidelog.flink.parallelism", "1")];
 
 pub(super) struct SqlPlan {
     pub(super) declared: DeclaredStatement,
