@@ -22,6 +22,8 @@ pub(super) struct Rows {
     pub(super) bounds: Vec<Expr>,
     /// After a join, the expressions that equal each column of its key. A column among them may stand for it in SELECT.
     pub(super) equivalents: Vec<Vec<Expr>>,
+    /// The expressions that also equal the key in a row that an outer join has not matched.
+    always_equal: Vec<Expr>,
 }
 
 impl Rows {
@@ -32,6 +34,22 @@ impl Rows {
     /// Returns whether the key is that of a join. A foreign-key join keeps the key of its left side.
     pub(super) fn has_join_key(&self) -> bool {
         !self.joins.iter().all(Join::is_on_foreign_key)
+    }
+
+    /// Notes the sides of a join's equalities.
+    fn add_equivalents(&mut self, kind: JoinKind, left: Vec<Expr>, right: Vec<Expr>) {
+        match kind {
+            JoinKind::Inner => self.always_equal.extend(left.into_iter().chain(right.clone())),
+            JoinKind::Left => {}
+            JoinKind::Right => self.always_equal.clone_from(&right),
+            JoinKind::Full => self.always_equal.clear(),
+        }
+        for (equivalents, column) in self.equivalents.iter_mut().zip(right) {
+            equivalents.push(column);
+            if kind == JoinKind::Full {
+                equivalents.clear();
+            }
+        }
     }
 
     /// Returns the keys and the bounds.
@@ -53,6 +71,7 @@ pub(super) fn plan_from(query: &Query, catalog: &Catalog, binder: &mut Binder<'_
         keys: binder.scope.of_class(0, Class::Key),
         bounds: binder.scope.of_class(0, Class::WindowBound),
         equivalents: Vec::new(),
+        always_equal: Vec::new(),
     };
     for clause in &query.joins {
         let right = &find_source(catalog, &clause.relation.source)?.source;
@@ -61,6 +80,11 @@ pub(super) fn plan_from(query: &Query, catalog: &Catalog, binder: &mut Binder<'_
         condition(&clause.condition, binder, &mut pairs).map_err(|error| error.at(clause.condition.position))?;
         let keys = match_key(pairs, right, &binder.scope.of_class(rows.inputs.len(), Class::Key))?;
         add_join(&mut rows, clause, right, keys, binder).map_err(|it| it.at(clause.relation.source.position))?;
+    }
+    if binder.semantics.three_valued_logic {
+        for equivalents in &mut rows.equivalents {
+            equivalents.retain(|it| rows.always_equal.contains(it));
+        }
     }
     Ok(rows)
 }
@@ -183,15 +207,13 @@ fn add_join(
     let left_keys = [&left_key[..], &rows.bounds[..]].concat();
     let right_keys = [right.clone(), scope.of_class(input, Class::WindowBound)].concat();
     rows.bounds = rows.bounds.iter().map(|bound| scope.append(bound.to_string(), SqlType::BigInt)).collect();
+    if *left_key == left {
+        rows.always_equal.clone_from(&left);
+    }
     if !is_equivalent {
-        rows.equivalents = left.into_iter().map(|column| vec![column]).collect();
+        rows.equivalents = left.iter().map(|column| vec![column.clone()]).collect();
     }
-    for (equivalents, column) in rows.equivalents.iter_mut().zip(right) {
-        equivalents.push(column);
-        if clause.kind == JoinKind::Full {
-            equivalents.clear();
-        }
-    }
+    rows.add_equivalents(clause.kind, left, right);
     rows.joins.push(Join { kind: clause.kind, method, left_keys, right_keys, primary_key: Vec::new(), guard });
     Ok(())
 }
