@@ -166,6 +166,18 @@ pub(crate) fn parse_field(text: &str, to: &SqlType) -> Result<Value, DataError> 
     }
 }
 
+/// Returns a mismatch if `to` has milliseconds, and the text or the number of a valid time has a fraction of one.
+pub(crate) fn require_millis(text: &str, to: &SqlType) -> Result<(), DataError> {
+    if !to.cuts_micros() || !text.contains(['.', ',', 'e', 'E']) {
+        return Ok(());
+    }
+    let is_whole = match decimal::parse(text.trim()) {
+        Some(number) => number.is_integer(),
+        None => time::sub_millis(text) == (0, true),
+    };
+    if is_whole { Ok(()) } else { Err(has_more_digits(text, to).into_mismatch()) }
+}
+
 pub(crate) fn has_more_digits(text: &str, to: &SqlType) -> DataError {
     DataError::new(format!("{} has more digits than {} holds", excerpt(text), to.with_article()))
 }

@@ -97,18 +97,28 @@ pub(crate) struct Rules<'a> {
     pub(crate) is_lenient: bool,
     /// Whether a value that its type cannot hold is an error, and so is text after the first value.
     pub(crate) is_exact: bool,
+    /// Whether a fraction of a millisecond is a mismatch for a TIME or TIMESTAMP.
+    pub(crate) refuses_micros: bool,
     /// Whether a DECIMAL in quotes is an error, because a schema must tell whether it is base64.
     pub(crate) refuses_quoted_decimals: bool,
     /// The names of fields that differ from another only in their case. Such a key matches only its own field.
     pub(crate) twins: &'a [String],
+    /// A valid object that [`Reader::raw`] recognizes without parsing it, such as the schema of the record before.
+    pub(crate) known_object: Option<&'a str>,
 }
 
 type Member<'f, 'a> = dyn FnMut(&mut Reader<'a>, &str) -> Result<(), DataError> + 'f;
 
+/// Gets each key of an object and the position of its value, after the fields with that name have read it. It must leave
+/// the reader after the value.
+pub(crate) type Visit<'f, 'a> = dyn FnMut(&mut Reader<'a>, &str, usize) -> Result<(), DataError> + 'f;
+
 /// Reads the JSON of a record. As in ksqlDB, a key matches a field that has its name or its name in upper case.
 pub(crate) struct Reader<'a> {
     json: json::Reader<'a>,
-    rules: Rules<'a>,
+    pub(crate) rules: Rules<'a>,
+    /// A bit for each of the first 128 fields that the last object had.
+    pub(crate) found_fields: u128,
 }
 
 impl<'a> Reader<'a> {
@@ -125,7 +135,7 @@ impl<'a> Reader<'a> {
         if text.starts_with('\0') {
             return Err(DataError::new("the record starts with a schema id: use the format AVRO, PROTOBUF or JSON_SR"));
         }
-        Ok(Self { json: json::Reader::new(text), rules })
+        Ok(Self { json: json::Reader::new(text), rules, found_fields: 0 })
     }
 
     /// Checks the text after the value.
@@ -138,12 +148,18 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an object, and passes the values of `fields` to `set` with their index. Returns false for `null`.
-    pub(crate) fn object(&mut self, fields: &[Field], mut set: impl FnMut(usize, Value)) -> Result<bool, DataError> {
+    pub(crate) fn object(
+        &mut self,
+        fields: &[Field],
+        mut set: impl FnMut(usize, Value),
+        mut visit: Option<&mut Visit<'_, 'a>>,
+    ) -> Result<bool, DataError> {
         if self.json.peek() != Some(b'{') {
             return self.value(&SqlType::Struct(Vec::new())).map(|_| false);
         }
         // The fields whose exact name has been read, which counts more than another case.
         let mut exact = 0_u128;
+        let mut found = 0_u128;
         self.members(|reader, key| {
             let start = reader.json.at;
             // Beyond ASCII, the upper case of a name may have another length.
@@ -157,11 +173,17 @@ impl<'a> Reader<'a> {
                 } else if exact & bit != 0 || !reader.matches(&field.name, similar) || reader.is_twin(key) {
                     continue;
                 }
+                found |= bit;
                 reader.json.at = start;
                 set(index, reader.value(&field.ty).map_err(|error| error.within(&field.name))?);
             }
-            if reader.json.at == start { reader.skip(0) } else { Ok(()) }
+            match &mut visit {
+                Some(visit) => visit(reader, key, start),
+                None if reader.json.at == start => reader.skip(0),
+                None => Ok(()),
+            }
         })?;
+        self.found_fields = found;
         Ok(true)
     }
 
@@ -178,7 +200,9 @@ impl<'a> Reader<'a> {
         match (self.json.peek().unwrap_or(0), ty) {
             (b'"', SqlType::Decimal(..)) if self.rules.refuses_quoted_decimals => Err(cast::not_a(&self.string()?, ty)),
             (b'"', _) if !ty.is_nested() && *ty != SqlType::Boolean => {
-                cast::parse_quoted(&self.string()?, ty, self.rules.is_exact)
+                let text = self.string()?;
+                let value = cast::parse_quoted(&text, ty, self.rules.is_exact)?;
+                self.check_micros(&text, ty).map(|()| value)
             }
             (b'n', _) | (b't' | b'f', SqlType::Boolean) => Ok(self.json.literal()?.map_or(Value::Null, Value::Boolean)),
             (b'-' | b'0'..=b'9', _) if ty.is_number() || ty.is_temporal() => {
@@ -187,7 +211,10 @@ impl<'a> Reader<'a> {
                 let text = &self.json.text[start..self.json.at];
                 match ty {
                     SqlType::Double | SqlType::Decimal(..) => cast::parse_field(text, ty),
-                    _ => cast::parse_number(text, ty, self.rules.is_exact),
+                    _ => {
+                        let value = cast::parse_number(text, ty, self.rules.is_exact)?;
+                        self.check_micros(text, ty).map(|()| value)
+                    }
                 }
             }
             (b'[', SqlType::Array(ty)) => self.array(ty).map(Value::array),
@@ -203,13 +230,18 @@ impl<'a> Reader<'a> {
             }
             (b'{', SqlType::Struct(fields)) => {
                 let mut values = vec![Value::Null; fields.len()];
-                self.object(fields, |index, value| values[index] = value)?;
+                self.object(fields, |index, value| values[index] = value, None)?;
                 Ok(Value::structure(values))
             }
             (b'{', SqlType::String) => Ok(Value::string(tidelog_schemas::Value::from_json(self.raw()?)?.to_string())),
             (_, SqlType::String) => self.raw().map(Value::string),
             _ => Err(DataError::new(format!("expected {}, but found {}", ty.keyword(), excerpt(self.raw()?)))),
         }
+    }
+
+    #[inline]
+    fn check_micros(&self, text: &str, ty: &SqlType) -> Result<(), DataError> {
+        if self.rules.refuses_micros && ty.cuts_micros() { cast::require_millis(text, ty) } else { Ok(()) }
     }
 
     fn array(&mut self, ty: &SqlType) -> Result<Vec<Value>, DataError> {
@@ -249,7 +281,12 @@ impl<'a> Reader<'a> {
     pub(crate) fn raw(&mut self) -> Result<&'a str, DataError> {
         self.json.peek();
         let start = self.json.at;
-        self.skip(0)?;
+        match self.rules.known_object {
+            Some(known) if self.json.text.as_bytes()[start..].starts_with(known.as_bytes()) => {
+                self.json.at += known.len()
+            }
+            _ => self.skip(0)?,
+        }
         Ok(&self.json.text[start..self.json.at])
     }
 

@@ -123,6 +123,11 @@ impl SqlType {
         matches!(self, Self::MicroTime | Self::MicroTimestamp)
     }
 
+    /// Returns whether it is a time with only milliseconds.
+    pub(crate) fn cuts_micros(&self) -> bool {
+        matches!(self, Self::Time | Self::Timestamp)
+    }
+
     /// Returns TIME for TIME(6), TIMESTAMP for TIMESTAMP(6), and any other type itself.
     pub(crate) fn in_millis(&self) -> &Self {
         match self {

@@ -28,7 +28,7 @@ impl EventSchema {
 
     /// Returns the schema that Connect has put into a key or a value in JSON.
     pub(crate) fn embedded(bytes: &[u8]) -> Option<Self> {
-        let wrapped = Wrapped::parse(bytes).filter(|wrapped| wrapped.schema != "null")?;
+        let wrapped = Wrapped::parse(bytes, None).filter(|wrapped| wrapped.schema != "null")?;
         let json = connect_json::describe(wrapped.schema).ok()??;
         Some(Self { shape: json.shape.clone(), json: Some(json) })
     }
@@ -64,7 +64,7 @@ impl EventSchema {
 impl Envelope {
     /// Keeps what a value in JSON tells about the table's columns.
     pub(crate) fn set_latest(&mut self, value: &[u8]) {
-        let Some(wrapped) = Wrapped::parse(value) else { return };
+        let Some(wrapped) = Wrapped::parse(value, None) else { return };
         let event = ChangeEvent::of_json(wrapped.payload.as_bytes(), &mut |_| {});
         self.schema = Some(wrapped.schema.to_owned());
         self.time = event.ok().and_then(|event| event.time);

@@ -94,19 +94,29 @@ impl ChangeEvent {
             return Ok(event);
         }
         reader.each_member(&mut |reader, name| {
-            if reader.is_at_object() && name == "source" {
-                return reader.each_member(&mut |reader, name| reader.raw().map(|text| event.set_source(name, text)));
-            }
-            if reader.is_at_object() && name.eq_ignore_ascii_case(AFTER) {
+            if name.eq_ignore_ascii_case(AFTER) && reader.is_at_object() {
                 return reader.each_member(&mut |reader, name| reader.raw().map(|_| has_field(name)));
             }
-            let text = reader.raw()?;
-            if name.eq_ignore_ascii_case("op") {
-                event.operation = Operation::named(text.trim_matches('"'));
-            }
-            Ok(())
+            event.visit(reader, name, reader.position())
         })?;
         Ok(event)
+    }
+
+    /// Takes what it needs from a member of an event whose columns are being read. See [`json::Visit`].
+    pub(super) fn visit(&mut self, reader: &mut json::Reader<'_>, name: &str, start: usize) -> Result<(), DataError> {
+        let is_op = name.eq_ignore_ascii_case("op");
+        if reader.position() != start && !is_op && name != "source" {
+            return Ok(());
+        }
+        reader.rewind(start);
+        if name == "source" && reader.is_at_object() {
+            return reader.each_member(&mut |reader, name| reader.raw().map(|text| self.set_source(name, text)));
+        }
+        let text = reader.raw()?;
+        if is_op {
+            self.operation = Operation::named(text.trim_matches('"'));
+        }
+        Ok(())
     }
 
     fn set_source(&mut self, name: &str, text: &str) {

@@ -15,7 +15,7 @@ use super::spec::{Format, FormatKind};
 use super::{delimited, json_schema, kafka, read, write};
 use crate::cast;
 use crate::error::{DataError, excerpt};
-use crate::json::{self, Rules, Style};
+use crate::json::{self, Rules, Style, Visit};
 use crate::types::{Field, SqlType};
 use crate::value::Value;
 
@@ -98,7 +98,7 @@ impl Decoder {
     ) -> Result<bool, CodecError> {
         match self.format.kind {
             _ if self.all.is_empty() => {}
-            FormatKind::Json => return Ok(self.json(bytes, self.rules(), row)?),
+            FormatKind::Json => return Ok(self.json(bytes, self.rules(), row, None)?),
             FormatKind::JsonSchema => return self.json_with_schema(&Frame::parse(bytes, header)?, registry, row),
             FormatKind::Delimited => self.delimited(bytes, row)?,
             FormatKind::Kafka | FormatKind::None => {
@@ -121,7 +121,7 @@ impl Decoder {
         if !self.json_writers.contains_key(&frame.id) {
             let writer = match registry.get(&by_id(frame.id)) {
                 Lookup::Found(found) => self.json_writer(found, registry)?,
-                Lookup::Refused(_) => return Ok(self.json(frame.payload(), self.rules(), row)?),
+                Lookup::Refused(_) => return Ok(self.json(frame.payload(), self.rules(), row, None)?),
                 Lookup::Pending => return Err(CodecError::Pending),
             };
             if self.json_writers.len() == WRITERS_MAX {
@@ -133,7 +133,8 @@ impl Decoder {
         let rules = Rules { is_exact: true, ..self.rules() };
         if !writer.needs_schema
             && !writer.needs_completion
-            && let Ok(is_present) = self.json(frame.payload(), Rules { refuses_quoted_decimals: true, ..rules }, row)
+            && let Ok(is_present) =
+                self.json(frame.payload(), Rules { refuses_quoted_decimals: true, ..rules }, row, None)
         {
             return Ok(is_present);
         }
@@ -145,7 +146,7 @@ impl Decoder {
             if writer.needs_completion {
                 json_schema::complete(&mut node, [declared, own], &writer.ty)?;
             }
-            self.json(node.to_string().as_bytes(), rules, row)
+            self.json(node.to_string().as_bytes(), rules, row, None)
         };
         read().map_err(|error| {
             let is_valid = match (writer.registered.schema.model(), Datum::from_json(text)) {
@@ -166,16 +167,23 @@ impl Decoder {
         Ok(JsonWriter { registered, versions: [declared, own], ty, needs_schema, needs_completion })
     }
 
-    fn rules(&self) -> Rules<'_> {
-        Rules { is_exact: self.format.is_exact, twins: &self.twins, ..Rules::default() }
+    pub(super) fn rules(&self) -> Rules<'_> {
+        let is_exact = self.format.is_exact;
+        Rules { is_exact, refuses_micros: is_exact, twins: &self.twins, ..Rules::default() }
     }
 
-    fn json(&self, bytes: &[u8], rules: Rules<'_>, row: &mut [Value]) -> Result<bool, DataError> {
+    pub(super) fn json<'a>(
+        &self,
+        bytes: &'a [u8],
+        rules: Rules<'a>,
+        row: &mut [Value],
+        visit: Option<&mut Visit<'_, 'a>>,
+    ) -> Result<bool, DataError> {
         let mut reader = json::Reader::with_rules(bytes, rules)?;
         let is_present = if self.format.is_unwrapped {
             self.set_only(reader.value(&self.all[0].ty)?, row)
         } else {
-            reader.object(&self.used, |index, value| row[self.used_slots[index]] = value)?
+            reader.object(&self.used, |index, value| row[self.used_slots[index]] = value, visit)?
         };
         reader.finish()?;
         Ok(is_present)
@@ -200,6 +208,9 @@ impl Decoder {
                 {
                     let field = &self.all[index];
                     row[*slot] = cast::parse_field(text, &field.ty).map_err(|error| error.within(&field.name))?;
+                    if self.format.is_exact {
+                        cast::require_millis(text, &field.ty).map_err(|error| error.within(&field.name))?;
+                    }
                 }
                 Ok(())
             })?;
@@ -261,7 +272,7 @@ impl Decoder {
 
     fn convert(&self, datum: &Datum, writer: &Writer, row: &mut [Value]) -> Result<bool, DataError> {
         if self.format.is_unwrapped {
-            return Ok(self.set_only(read::read(datum, &writer.reading, &self.all[0].ty)?, row));
+            return Ok(self.set_only(read::read(datum, &writer.reading, &self.all[0].ty, self.format.is_exact)?, row));
         }
         let Some((datum, reading)) = read::select(datum, &writer.reading) else { return Ok(false) };
         let parts = match reading {
@@ -272,7 +283,7 @@ impl Decoder {
         };
         for part in parts {
             if let Some(slot) = self.slots[part.slot] {
-                row[slot] = read::read_part(datum, part, &self.all[part.slot])?;
+                row[slot] = read::read_part(datum, part, &self.all[part.slot], self.format.is_exact)?;
             }
         }
         Ok(true)

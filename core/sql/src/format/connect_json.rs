@@ -16,17 +16,22 @@ pub(super) struct Wrapped<'a> {
 }
 
 impl<'a> Wrapped<'a> {
-    /// Returns `None` for any other JSON, usually after its first bytes.
+    /// Returns `None` for any other JSON, usually after its first bytes. A `known` schema is recognized faster.
     #[inline]
-    pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
+    pub(super) fn parse(bytes: &'a [u8], known: Option<&'a str>) -> Option<Self> {
         let first = bytes.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start();
-        if first.starts_with(b"\"schema\"") || first.starts_with(b"\"payload\"") { Self::split(bytes) } else { None }
+        if first.starts_with(b"\"schema\"") || first.starts_with(b"\"payload\"") {
+            Self::split(bytes, known)
+        } else {
+            None
+        }
     }
 
-    fn split(bytes: &'a [u8]) -> Option<Self> {
+    fn split(bytes: &'a [u8], known_object: Option<&'a str>) -> Option<Self> {
         let mut wrapped = Self { schema: "", payload: "" };
         let mut has_others = false;
-        let read = json::Reader::new(bytes).ok()?.each_member(&mut |reader, name| {
+        let rules = json::Rules { known_object, ..json::Rules::default() };
+        let read = json::Reader::with_rules(bytes, rules).ok()?.each_member(&mut |reader, name| {
             let text = reader.raw()?;
             match name {
                 SCHEMA => wrapped.schema = text,

@@ -77,8 +77,8 @@ impl Property {
     }
 }
 
-fn exact_reader(text: &[u8]) -> Result<json::Reader<'_>, DataError> {
-    json::Reader::with_rules(text, json::Rules { is_exact: true, ..json::Rules::default() })
+fn exact_reader(text: &[u8], refuses_micros: bool) -> Result<json::Reader<'_>, DataError> {
+    json::Reader::with_rules(text, json::Rules { is_exact: true, refuses_micros, ..json::Rules::default() })
 }
 
 /// How a type is read from the JSON of one schema.
@@ -123,16 +123,22 @@ impl JsonReading {
             fields,
         };
         if let Some(default) = &written.default {
-            reading.default = reading.read(&mut exact_reader(default.to_string().as_bytes())?).unwrap_or_default();
+            reading.default =
+                reading.read(&mut exact_reader(default.to_string().as_bytes(), false)?, None).unwrap_or_default();
         }
         Ok(reading)
     }
 
-    pub(super) fn read(&self, reader: &mut json::Reader<'_>) -> Result<Value, DataError> {
+    /// `visit` is called only if there are `fields`.
+    pub(super) fn read<'a>(
+        &self,
+        reader: &mut json::Reader<'a>,
+        mut visit: Option<&mut json::Visit<'_, 'a>>,
+    ) -> Result<Value, DataError> {
         if let Some(shape) = &self.shape {
             let mut node = Node::from_json(reader.raw()?)?;
             to_plain(&mut node, shape, &self.ty)?;
-            return exact_reader(node.to_string().as_bytes())?.value(&self.ty);
+            return exact_reader(node.to_string().as_bytes(), reader.rules.refuses_micros)?.value(&self.ty);
         }
         if self.fields.is_empty() || !reader.is_at_object() {
             return reader.value(&self.ty);
@@ -144,10 +150,15 @@ impl JsonReading {
                 if *field.name == *name || !field.is_written && field.name.eq_ignore_ascii_case(name) {
                     // Two columns may read one property, by its former name and by its new one.
                     reader.rewind(start);
-                    values[index] = field.read(reader).map_err(|error| error.within(&self.ty.fields()[index].name))?;
+                    values[index] =
+                        field.read(reader, None).map_err(|error| error.within(&self.ty.fields()[index].name))?;
                 }
             }
-            if reader.position() == start { reader.raw().map(drop) } else { Ok(()) }
+            match &mut visit {
+                Some(visit) => visit(reader, name, start),
+                None if reader.position() == start => reader.raw().map(drop),
+                None => Ok(()),
+            }
         })?;
         Ok(Value::structure(values))
     }

@@ -1,5 +1,6 @@
 //! Reads and writes the values of JSON Schemas, and generates those, with the conventions of Kafka Connect's converter.
 
+use bigdecimal::BigDecimal;
 use serde_json::{Map, Value as Json, json};
 use tidelog_schemas::Value as Node;
 use tidelog_schemas::typed::{Base, Class, Member, Shape};
@@ -53,7 +54,15 @@ pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(
             }
         }
         (Node::Int(count), Shape::Time(unit), _) if ty.is_temporal() => {
-            *node = Node::Number(cast::time_number(&read_time(unit.time(*count), ty)?).into());
+            let time = unit.time(*count);
+            let value = read_time(time, ty)?;
+            let mut number = cast::time_number(&value);
+            // The rules of the reader decide whether the fraction is cut.
+            if ty.cuts_micros() && time.sub_millis() != 0 {
+                let nanos = i128::from(value.as_millis()) * 1_000_000 + i128::from(time.sub_millis());
+                number = BigDecimal::new(nanos.into(), 6).normalized().to_plain_string();
+            }
+            *node = Node::Number(number.into());
         }
         (Node::Array(_), Shape::Json { .. }, SqlType::String) => *node = Node::String(node.to_string()),
         (Node::Array(items), Shape::Array(shape), SqlType::Array(ty)) => {

@@ -17,8 +17,8 @@ use crate::value::Value;
 const WARNINGS_MAX: usize = 20;
 
 /// Returns a warning for each column that cannot hold every value of its field in the current schema. A query fails for
-/// such a value, unless it is a time, which it cuts. So that is an error for the columns after the `existing` ones, if
-/// the format is exact.
+/// such a value, but cuts a time unless the format is exact. Nearly every record has such a time, so that is an error for
+/// the columns of an exact format after the `existing` ones.
 pub(crate) fn losses(
     format: &Format,
     fields: &[Field],
@@ -59,7 +59,7 @@ struct Losses {
     /// Whether the column that is being checked is not one of those.
     is_new: bool,
     warnings: Vec<String>,
-    /// The first loss of a new column for which no query would fail.
+    /// The first cut time of a new column.
     cut: Option<String>,
 }
 

@@ -10,28 +10,35 @@ use crate::types::{Field, SqlType};
 use crate::value::Value;
 use crate::{cast, decimal, time};
 
-pub(super) fn read(datum: &Datum, reading: &Reading, ty: &SqlType) -> Result<Value, DataError> {
+/// If it `is_exact`, it fails for a time that has more digits than its column.
+pub(super) fn read(datum: &Datum, reading: &Reading, ty: &SqlType, is_exact: bool) -> Result<Value, DataError> {
     let Some((datum, reading)) = select(datum, reading) else { return Ok(Value::Null) };
     match (datum, reading, ty) {
-        (_, Reading::Value(shape), _) => adapt(scalar(datum, shape, ty)?, ty),
+        (_, Reading::Value(shape), _) => {
+            let value = adapt(scalar(datum, shape, ty)?, ty)?;
+            if is_exact && ty.cuts_micros() {
+                require_millis(datum, shape, ty)?;
+            }
+            Ok(value)
+        }
         (_, Reading::Converted(conversion, inner), _) => {
-            read(&conversion.apply(datum).ok_or_else(|| mismatch(datum, ty))?, inner, ty)
+            read(&conversion.apply(datum).ok_or_else(|| mismatch(datum, ty))?, inner, ty, is_exact)
         }
         (_, Reading::Unmatched, _) => Err(unmatched(datum)),
         (Datum::Array(items), Reading::Array(item), SqlType::Array(ty)) => {
-            items.iter().map(|it| read(it, item, ty)).collect::<Result<_, _>>().map(Value::array)
+            items.iter().map(|it| read(it, item, ty, is_exact)).collect::<Result<_, _>>().map(Value::array)
         }
         (Datum::Map(entries), Reading::Map(entry), SqlType::Map(key, value)) => {
-            read_map(&mut entries.iter().map(|(key, value)| [key, value]), entry, [key, value])
+            read_map(&mut entries.iter().map(|(key, value)| [key, value]), entry, [key, value], is_exact)
         }
         (Datum::Array(entries), Reading::Map(entry), SqlType::Map(key, value)) => {
             let mut pairs = entries.iter().map(|it| ["key", "value"].map(|name| it.get(name).unwrap_or(&Datum::Null)));
-            read_map(&mut pairs, entry, [key, value])
+            read_map(&mut pairs, entry, [key, value], is_exact)
         }
         (_, Reading::Struct(parts), SqlType::Struct(fields)) => {
             let mut values = vec![Value::Null; fields.len()];
             for part in parts {
-                values[part.slot] = read_part(datum, part, &fields[part.slot])?;
+                values[part.slot] = read_part(datum, part, &fields[part.slot], is_exact)?;
             }
             Ok(Value::structure(values))
         }
@@ -51,8 +58,9 @@ pub(super) fn select<'a>(datum: &'a Datum, reading: &'a Reading) -> Option<(&'a 
     }
 }
 
-pub(super) fn read_part(object: &Datum, part: &Part, field: &Field) -> Result<Value, DataError> {
-    let value = read(part.select(object), &part.reading, &field.ty).map_err(|error| error.within(&field.name))?;
+pub(super) fn read_part(object: &Datum, part: &Part, field: &Field, is_exact: bool) -> Result<Value, DataError> {
+    let value =
+        read(part.select(object), &part.reading, &field.ty, is_exact).map_err(|error| error.within(&field.name))?;
     let is_empty_oneof = part.origin == Origin::Oneof && value.items().iter().all(Value::is_null);
     Ok(if is_empty_oneof { Value::Null } else { value })
 }
@@ -61,10 +69,11 @@ fn read_map(
     entries: &mut dyn Iterator<Item = [&Datum; 2]>,
     readings: &[Reading; 2],
     types: [&SqlType; 2],
+    is_exact: bool,
 ) -> Result<Value, DataError> {
-    let entry = |[key, value]: [&Datum; 2]| match read(key, &readings[0], types[0])? {
+    let entry = |[key, value]: [&Datum; 2]| match read(key, &readings[0], types[0], is_exact)? {
         Value::Null => Err(DataError::new("a MAP cannot have the key NULL")),
-        key => Ok((key, read(value, &readings[1], types[1])?)),
+        key => Ok((key, read(value, &readings[1], types[1], is_exact)?)),
     };
     entries.map(entry).collect::<Result<_, _>>().map(Value::map)
 }
@@ -115,6 +124,23 @@ fn scalar(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError
         },
         _ => return Err(mismatch(datum, ty)),
     })
+}
+
+/// Fails if a valid time has a fraction of a millisecond.
+fn require_millis(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<(), DataError> {
+    let time = match (datum, shape) {
+        (Datum::String(text), _) => return cast::require_millis(text, ty),
+        (Datum::Number(text), _) => return cast::require_millis(text, ty),
+        (Datum::Int(count), Shape::Time(unit)) => Some(unit.time(*count)),
+        (_, Shape::TimeMessage(kind)) => Time::from_message(*kind, datum),
+        _ => None,
+    };
+    match time {
+        Some(time) if time.sub_millis() != 0 => {
+            Err(cast::has_more_digits(read_time(time, &SqlType::String)?.as_str(), ty))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns a `google.type.Date` as ISO 8601 writes it, without the parts that are not known.

@@ -1,6 +1,8 @@
 //! Decodes the key or the value of a query's input. Unlike a plain [`Decoder`], it looks into what Connect puts around
 //! a row: the `schema` and `payload` of its JSON, and the envelope of a change event.
 
+use std::sync::Arc;
+
 use tidelog_schemas::typed::{Class, Origin, Reading, find};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{Name, Usage, Value as Datum};
@@ -61,7 +63,7 @@ pub(crate) struct RowDecoder {
     row_path: Vec<usize>,
     row_fields: Vec<Field>,
     /// By the text of Connect's schema, or by the id in the registry.
-    writers: Vec<(String, Option<JsonWriter>)>,
+    writers: Vec<(Arc<str>, Option<JsonWriter>)>,
     declared: Option<Declared>,
     /// Whether values are taken for change events.
     pub(crate) reads_changes: bool,
@@ -149,10 +151,13 @@ impl RowDecoder {
         self.change = ChangeEvent::default();
         self.absent.clear();
         match self.format.kind {
-            FormatKind::Json if !self.all.is_empty() || self.reads_changes => match Wrapped::parse(bytes) {
-                Some(wrapped) => self.wrapped_json(bytes, &wrapped, registry, row),
-                None => self.untyped_json(bytes, bytes, registry, row),
-            },
+            FormatKind::Json if !self.all.is_empty() || self.reads_changes => {
+                let known = self.writers.last().map(|(schema, _)| schema.clone());
+                match Wrapped::parse(bytes, known.as_deref()) {
+                    Some(wrapped) => self.wrapped_json(bytes, &wrapped, registry, row),
+                    None => self.untyped_json(bytes, bytes, registry, row),
+                }
+            }
             FormatKind::JsonSchema if self.reads_changes => self.json_with_schema(bytes, header, registry, row),
             FormatKind::Avro | FormatKind::Protobuf if self.reads_changes => self.binary(bytes, header, registry, row),
             _ => self.plain.decode(bytes, header, registry, row),
@@ -168,12 +173,43 @@ impl RowDecoder {
         row: &mut [Value],
     ) -> Result<bool, CodecError> {
         if self.reads_changes {
+            if let Some(is_present) = self.event_in_one_pass(bytes, event, row) {
+                return Ok(is_present);
+            }
             self.absent.extend((0..self.row_fields.len()).map(|field| Absent { field, has_vanished: false }));
             self.change = ChangeEvent::of_json(event, &mut |name| {
                 self.absent.retain(|it| find([name].into_iter(), &self.row_fields[it.field].name).is_none());
             })?;
         }
         self.plain.decode(bytes, None, registry, row)
+    }
+
+    /// Returns `None` if the columns do not allow that, or if they cannot be read.
+    fn event_in_one_pass(&mut self, bytes: &[u8], event: &[u8], row: &mut [Value]) -> Option<bool> {
+        let is_nested = bytes.len() != event.len() || self.row_path.len() > 1;
+        if is_nested || self.format.is_unwrapped || self.all.is_empty() || self.row_fields.len() > u128::BITS as usize {
+            return None;
+        }
+        let mut change = ChangeEvent::default();
+        let mut found = 0_u128;
+        let result = self.plain.json(
+            bytes,
+            self.plain.rules(),
+            row,
+            Some(&mut |reader, name, start| {
+                let fields = std::mem::take(&mut reader.found_fields);
+                if name.eq_ignore_ascii_case(AFTER) {
+                    found |= fields;
+                }
+                change.visit(reader, name, start)
+            }),
+        );
+        let is_present = result.ok()?;
+        self.change = change;
+        for field in (0..self.row_fields.len()).filter(|field| found & (1 << field) == 0) {
+            self.absent.push(Absent { field, has_vanished: false });
+        }
+        Some(is_present)
     }
 
     fn wrapped_json(
@@ -183,9 +219,9 @@ impl RowDecoder {
         registry: &mut dyn Registry,
         row: &mut [Value],
     ) -> Result<bool, CodecError> {
-        let index = match self.writers.iter().position(|(schema, _)| schema == wrapped.schema) {
+        let index = match self.writers.iter().position(|(schema, _)| **schema == *wrapped.schema) {
             Some(index) => index,
-            None => self.add_writer(wrapped.schema.to_owned(), connect_json::describe(wrapped.schema)?, registry)?,
+            None => self.add_writer(wrapped.schema, connect_json::describe(wrapped.schema)?, registry)?,
         };
         let Some(writer) = &self.writers[index].1 else { return self.untyped_json(bytes, bytes, registry, row) };
         let payload = wrapped.payload.as_bytes();
@@ -205,13 +241,13 @@ impl RowDecoder {
     ) -> Result<bool, CodecError> {
         let frame = Frame::parse(bytes, header)?;
         let id = frame.id.to_string();
-        let index = match self.writers.iter().position(|(known, _)| *known == id) {
+        let index = match self.writers.iter().position(|(known, _)| **known == *id) {
             Some(index) => index,
             None => {
                 let found = optional(registry, &by_id(frame.id))?;
                 found.iter().try_for_each(|found| found.schema.check_rules(Usage::Read))?;
                 let written = found.and_then(|found| Property::of_schema(&found.schema));
-                self.add_writer(id, written.filter(|it| it.get(AFTER).is_some()), registry)?
+                self.add_writer(&id, written.filter(|it| it.get(AFTER).is_some()), registry)?
             }
         };
         if self.writers[index].1.is_some() {
@@ -224,7 +260,7 @@ impl RowDecoder {
     /// Returns its position in `writers`.
     fn add_writer(
         &mut self,
-        key: String,
+        key: &str,
         written: Option<Property>,
         registry: &mut dyn Registry,
     ) -> Result<usize, CodecError> {
@@ -246,7 +282,7 @@ impl RowDecoder {
         if self.writers.len() == WRITERS_MAX {
             self.writers.remove(0);
         }
-        self.writers.push((key, writer));
+        self.writers.push((key.into(), writer));
         Ok(self.writers.len() - 1)
     }
 
@@ -273,12 +309,25 @@ impl RowDecoder {
         id: Option<SchemaId>,
         row: &mut [Value],
     ) -> Result<bool, CodecError> {
-        let Some(writer) = &self.writers[index].1 else { return Ok(false) };
-        if self.reads_changes {
+        let (schema, Some(writer)) = &self.writers[index] else { return Ok(false) };
+        let rules = Rules {
+            is_exact: self.format.is_exact || id.is_some(),
+            refuses_micros: self.format.is_exact,
+            known_object: writer.keeps_wrapper.then_some(&**schema),
+            ..Rules::default()
+        };
+        let mut reader = Reader::with_rules(text, rules)?;
+        let is_one_pass = self.reads_changes && !writer.keeps_wrapper && !writer.reading.fields.is_empty();
+        let result = if is_one_pass {
+            writer.reading.read(&mut reader, Some(&mut |reader, name, start| self.change.visit(reader, name, start)))
+        } else {
+            writer.reading.read(&mut reader, None)
+        };
+        // After an error, this tells invalid JSON from a mismatch.
+        if self.reads_changes && (!is_one_pass || result.is_err()) {
             self.change = ChangeEvent::of_json(event, &mut |_| {})?;
         }
-        let rules = Rules { is_exact: self.format.is_exact || id.is_some(), ..Rules::default() };
-        let value = writer.reading.read(&mut Reader::with_rules(text, rules)?).map_err(DataError::into_mismatch)?;
+        let value = result.map_err(DataError::into_mismatch)?;
         let values = if self.format.is_unwrapped { std::slice::from_ref(&value) } else { value.items() };
         for (slot, value) in self.slots.iter().zip(values) {
             row[*slot] = value.clone();
