@@ -106,6 +106,14 @@ def test_snapshot_on_an_existing_slot_counts_each_row_once(capture):
     assert headers == [b"first", b"last", None]
 
 
+def test_header_marks_the_only_row_of_the_first_table_as_its_last(capture):
+    capture.sql(ITEMS, insert(1, 1), LAST, "INSERT INTO last VALUES (1)")
+    capture.start()
+    [message] = capture.broker.consume("shop.public.items", 1)
+    assert json.loads(message.value())["source"]["snapshot"] == "first"
+    assert dict(message.headers())["__tidelog.snapshot"] == b"last_in_data_collection"
+
+
 def test_snapshot_after_a_reset_removes_the_rows_that_were_deleted_meanwhile(capture):
     capture.sql(ITEMS, insert(1, 2))
     capture.start()

@@ -31,6 +31,19 @@ pub(crate) struct Context {
     pub snapshot_marker: Option<&'static str>,
 }
 
+/// The position of a row in its snapshot, for `source.snapshot` and for the header.
+#[derive(Clone, Copy)]
+pub(crate) struct Markers {
+    pub source: &'static str,
+    pub header: &'static str,
+}
+
+impl Markers {
+    pub(crate) fn both(marker: &'static str) -> Self {
+        Self { source: marker, header: marker }
+    }
+}
+
 /// The number of a transaction's events so far.
 #[derive(Default)]
 struct Counts {
@@ -85,10 +98,10 @@ impl<'a> Encoder<'a> {
     }
 
     /// Writes a row that a query has read. A row that the topic already has becomes an update.
-    pub(crate) fn snapshot_row(&mut self, table: &Table, row: &[Cell<'_>], marker: &'static str, is_reread: bool) {
-        self.context.snapshot_marker = Some(marker);
+    pub(crate) fn snapshot_row(&mut self, table: &Table, row: &[Cell<'_>], markers: Markers, is_reread: bool) {
+        self.context.snapshot_marker = Some(markers.source);
         let has_header = self.format.has_context_headers && !is_reread;
-        let header = has_header.then(|| ("__tidelog.snapshot", marker.into()));
+        let header = has_header.then(|| ("__tidelog.snapshot", markers.header.into()));
         self.row(table, if is_reread { "u" } else { "r" }, None, Some(row), header);
         self.context.snapshot_marker = None;
     }

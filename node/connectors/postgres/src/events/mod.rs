@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 pub(crate) use column::ColumnDefinition;
 pub(crate) use decoder::Decoder;
-pub(crate) use envelope::{Context, Encoder};
+pub(crate) use envelope::{Context, Encoder, Markers};
 use serde_json::{Map, Value as Json};
 pub(crate) use table::{Definition, Table, generated_key_error};
 

@@ -7,7 +7,7 @@ use super::catalog::Catalog;
 use super::key_column::{compare_key, use_key_operators};
 use super::session::{self, now_nanos};
 use super::snapshot::{self, Source, used_columns};
-use crate::events::{Context, Definition, Encoder, Item, Table};
+use crate::events::{Context, Definition, Encoder, Item, Markers, Table};
 use crate::offset::Lsn;
 use crate::pgoutput::Cell;
 use crate::settings::Settings;
@@ -84,7 +84,7 @@ impl<'a> ChunkReader<'a> {
                     cells[*index] = value.map_or(Cell::Null, Cell::Text);
                 }
                 table.admit(&cells, format)?;
-                encoder.snapshot_row(&table, &cells, "incremental", source.request.is_reread);
+                encoder.snapshot_row(&table, &cells, Markers::both("incremental"), source.request.is_reread);
                 let key = values.iter().skip(indexes.len()).flatten();
                 cursor.after = Some(key.map(|text| String::from_utf8_lossy(text).into_owned()).collect());
                 kept += 1;

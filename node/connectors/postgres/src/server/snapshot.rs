@@ -12,7 +12,7 @@ use super::checkpoints::Checkpoints;
 use super::key_column::{compare_key, use_key_operators};
 use super::session::{self, execute, now_nanos, scalar};
 use super::tables::TableRow;
-use crate::events::{Context, Encoder, Table};
+use crate::events::{Context, Encoder, Markers, Table};
 use crate::offset::Offset;
 use crate::pgoutput::Cell;
 use crate::progress::{Part, Position};
@@ -313,13 +313,15 @@ impl<'a> Snapshot<'a> {
         scan.table.admit(&cells, &self.settings.format)?;
         let request = scan.request;
         let has_joined = request.is_exact && !request.truncates && !self.output.is_first_snapshot();
-        let marker = match marker {
-            _ if has_joined || request.is_reread => "incremental",
-            _ if !self.has_begun && marker != "last" => "first",
-            _ => marker,
+        let markers = match marker {
+            _ if has_joined || request.is_reread => Markers::both("incremental"),
+            // Debezium calls the only row of the first table `first`, which hides from readers that it has ended.
+            "last_in_data_collection" if !self.has_begun => Markers { source: "first", header: marker },
+            _ if !self.has_begun && marker != "last" => Markers::both("first"),
+            _ => Markers::both(marker),
         };
         self.output.encoder.context.now_nanos = now_nanos();
-        self.output.encoder.snapshot_row(&scan.table, &cells, marker, request.is_reread);
+        self.output.encoder.snapshot_row(&scan.table, &cells, markers, request.is_reread);
         let (_, position) = self.output.open.get_or_insert_with(|| (request, scan.start.clone()));
         position.after.resize_with(scan.key.len(), String::new);
         for (value, index) in position.after.iter_mut().zip(&scan.key) {
