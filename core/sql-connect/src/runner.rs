@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_protocol::time::{Duration, Instant, Now};
-use tidelog_sql::engine::{self, Engine, Fetch, QueryError, Record, Status, Step, Store, Times};
+use tidelog_sql::engine::{self, Engine, Fetch, Phase, QueryError, Record, Status, Step, Store, Times};
 
 use crate::feed::{Feed, FeedError, Target, engine_time};
 use crate::schemas::Schemas;
@@ -94,6 +94,14 @@ impl Target for Intake<'_> {
 
     fn publish(&mut self, input: usize, partition: u32, offset: i64, times: Times) {
         self.engine.publish(input, partition, offset, times);
+    }
+
+    fn awaits_snapshot(&self) -> bool {
+        self.engine.awaits_snapshot()
+    }
+
+    fn end_snapshot(&mut self, input: usize, phase: Phase) {
+        self.engine.end_snapshot(input, phase);
     }
 
     fn note_compaction(&mut self, input: usize, until: i64) {

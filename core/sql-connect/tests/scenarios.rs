@@ -526,6 +526,31 @@ fn join_waits_for_the_queries_that_write_its_table() {
 }
 
 #[test]
+fn join_learns_the_end_of_a_snapshot_whose_last_row_has_no_result() {
+    let mut world = World::new();
+    ["orders", "positive", "prices"].into_iter().for_each(|topic| world.create(topic, 1));
+    world.sql("CREATE STREAM o (k STRING KEY, v BIGINT) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='JSON');");
+    world.sql("CREATE STREAM y WITH (KAFKA_TOPIC='positive') AS SELECT * FROM s WHERE v > 0;");
+    world.sql("CREATE TABLE p WITH (KAFKA_TOPIC='prices') AS SELECT k, MAX(v) AS v FROM y GROUP BY k;");
+    world.sql("CREATE STREAM j WITH (KAFKA_TOPIC='out') AS SELECT o.k, o.v AS v FROM o LEFT JOIN p ON o.k = p.k;");
+    let produce = |topic: &str, key: &'static str, v: i64, mark: Option<&'static str>| {
+        let headers = Vec::from_iter(mark.map(|mark| ("__tidelog.snapshot".into(), Some(mark.into()))));
+        let value = Some(format!("{{\"v\":{v}}}").into());
+        let record = Record { key: Some(key.into()), value, headers, ..Record::default() };
+        Operation::Produce { topic: topic.to_owned(), partition: Some(0), record }
+    };
+    world.run(produce("in", "a", 1, Some("first")));
+    world.pass(300);
+    world.run(produce("orders", "b", 7, None));
+    world.pass(700);
+    assert_eq!(world.output(), [0; 0]);
+
+    world.run(produce("in", "c", 0, Some("last")));
+    world.pass(1_000);
+    assert_eq!(world.output(), [7]);
+}
+
+#[test]
 fn a_delayed_partition_is_not_late_after_it_is_mixed_with_another() {
     let mut world = World::new();
     world.run(Operation::CreatePartitions { name: "in".to_owned(), partitions: 2 });

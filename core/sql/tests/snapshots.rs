@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tidelog_spi::truncate::Truncation;
-use tidelog_sql::engine::{Fetch, Problem, Record, Settings};
+use tidelog_sql::engine::{Fetch, Phase, Problem, Record, Settings};
 
 use crate::host::{Task, record};
 
@@ -42,7 +42,7 @@ fn input_is_idle_only_after_its_snapshot() {
 fn last_row_of_a_snapshot_follows_those_in_other_partitions() {
     let mut task = Task::new(JOIN, 2, Settings::default());
     push_row(&mut task, (0, 0), 1, "x", "last_in_data_collection");
-    wait(&mut task, 3_600_000);
+    wait(&mut task, 599_000);
     assert_eq!(task.values(), [""; 0]);
 
     push_row(&mut task, (1, 0), 2, "y", "last");
@@ -83,6 +83,59 @@ fn join_reports_that_it_stops_waiting_for_a_silent_snapshot() {
     let step = task.step();
     assert_eq!(step.records.len(), 1);
     assert!(matches!(&step.errors[..], [only] if only.problem == Problem::Incomplete), "{:?}", step.errors);
+}
+
+#[test]
+fn join_stops_waiting_for_an_empty_table_once_the_other_snapshot_is_silent() {
+    let mut task = Task::new(JOIN, 2, Settings::default());
+    push_row(&mut task, (0, 0), 1, "x", "first");
+    wait(&mut task, 599_000);
+    assert_eq!(task.values(), [""; 0]);
+
+    push_row(&mut task, (0, 0), 2, "y", "last_in_data_collection");
+    wait(&mut task, 0);
+    assert_eq!(task.values(), [""; 0]);
+
+    wait(&mut task, 599_000);
+    assert_eq!(task.values(), [""; 0]);
+
+    wait(&mut task, 1_000);
+    let step = task.step();
+    assert_eq!(step.records.len(), 2);
+    assert!(matches!(&step.errors[..], [only] if only.problem == Problem::Incomplete), "{:?}", step.errors);
+}
+
+const TABLES: &str = "CREATE TABLE u (k STRING PRIMARY KEY, f STRING) WITH (KAFKA_TOPIC='u', VALUE_FORMAT='JSON');
+    CREATE TABLE o AS SELECT u.k, w FROM u";
+
+#[test]
+fn join_of_tables_ends_a_silent_snapshot_for_its_readers() {
+    let mut task = Task::new(&format!("{TABLES} LEFT JOIN t ON u.k = t.k"), 2, Settings::default());
+    task.engine.set_joined(true);
+    push_row(&mut task, (1, 0), 1, "y", "true");
+    task.push(0, 0, 2, "x", "{}");
+    wait(&mut task, 0);
+    assert_eq!(task.step().progress.output_phase, Some(Phase::Reading));
+
+    wait(&mut task, 600_000);
+    let step = task.step();
+    assert_eq!(step.progress.output_phase, Some(Phase::TableRead));
+    assert!(matches!(&step.errors[..], [only] if only.problem == Problem::Incomplete), "{:?}", step.errors);
+}
+
+#[test]
+fn all_results_of_a_row_with_many_referrers_belong_to_its_snapshot() {
+    let script = format!("{TABLES} JOIN t ON u.f = t.k");
+    let mut task = Task::new(&script, 2, Settings::default());
+    (0..3_000).for_each(|key| task.push(0, 0, 1, &key.to_string(), r#"{"f":"1"}"#));
+    wait(&mut task, 0);
+    assert_eq!(task.values(), [""; 0]);
+
+    push_row(&mut task, (1, 0), 2, "1", "last");
+    wait(&mut task, 0);
+    let records = task.step().records;
+    let marks: Vec<&[u8]> = records.iter().filter_map(|record| record.headers.first()?.1.as_deref()).collect();
+    assert_eq!(marks, [vec![&b"true"[..]; 2_999], vec![&b"last"[..]]].concat());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use tidelog_client::{Config, ErrorCode, Failure, Truncation};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Now};
-use tidelog_sql::engine::{self, Engine, Fetch, Record, Times};
+use tidelog_sql::engine::{self, Engine, Fetch, Phase, Record, Times};
 
 /// Where a feed starts in a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +54,14 @@ pub trait Target {
 
     /// Learns the times that the writers of a partition had reached at an offset.
     fn publish(&mut self, _input: usize, _partition: u32, _offset: i64, _times: Times) {}
+
+    /// Returns whether it waits for the end of a snapshot.
+    fn awaits_snapshot(&self) -> bool {
+        false
+    }
+
+    /// Learns that the writers of an input have finished a snapshot, and that it has got all their records.
+    fn end_snapshot(&mut self, _input: usize, _phase: Phase) {}
 
     /// Learns that compaction may have removed the former rows of a table that were replaced up to a time.
     fn note_compaction(&mut self, _input: usize, _until: i64) {}

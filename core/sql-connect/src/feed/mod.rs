@@ -11,6 +11,7 @@ mod api;
 mod compaction;
 mod cursor;
 mod lookups;
+mod snapshot_ends;
 mod upstream;
 mod watch;
 mod writers;
@@ -34,10 +35,11 @@ pub(crate) use api::{engine_time, is_permanent};
 use compaction::Compaction;
 use cursor::Cursor;
 use lookups::{Key, Lookups};
+use snapshot_ends::SnapshotEnds;
 use upstream::Upstream;
 use watch::Watch;
 use writers::Pass;
-pub(crate) use writers::{Writer, awaited, stream_writers};
+pub(crate) use writers::{Writer, all_writers, awaited, stream_writers};
 
 use crate::round::CallResult;
 
@@ -98,6 +100,7 @@ pub struct Feed {
     /// The queries to wait for, or `None` while they are unknown.
     writers: Option<Vec<Writer>>,
     upstream: Upstream,
+    snapshot_ends: SnapshotEnds,
     compaction: Compaction,
     /// The round of the last poll that was held back, and the ends that were known before it. The records below those
     /// belong to that round too.
@@ -129,6 +132,7 @@ impl Feed {
             truncations: None,
             writers: Some(Vec::new()),
             upstream: Upstream::new(Vec::new()),
+            snapshot_ends: SnapshotEnds::new(Vec::new()),
             compaction: Compaction::default(),
             held: Default::default(),
         }
@@ -247,6 +251,11 @@ impl Feed {
         self.upstream.set_writers(writers.unwrap_or_default());
     }
 
+    /// Sets the queries that know when the snapshots in the inputs have ended.
+    pub(crate) fn follow_snapshots(&mut self, writers: &[Writer]) {
+        self.snapshot_ends.set_writers(writers);
+    }
+
     pub(crate) fn fail_at_gaps(&mut self) {
         self.skips_gaps = false;
     }
@@ -348,6 +357,7 @@ impl Feed {
                 self.link.client.set_partition_fetch_bytes(share.clamp(PARTITION_BYTES.0, PARTITION_BYTES.1) as i32);
             }
             self.upstream.drive(mono, &self.cursors, (&mut self.watch, &mut self.link), target);
+            self.snapshot_ends.drive(mono, &self.cursors, (&mut self.watch, &mut self.link), target);
             self.report(now, target)?;
             self.request(target, target.is_blocked());
             if !self.is_bounded && self.confirm_at.is_none_or(|at| at <= mono) {
@@ -365,6 +375,7 @@ impl Feed {
     fn on_completed(&mut self, now: Instant, call: CallId, result: CallResult) -> Result<(), FeedError> {
         self.assign.take_if(|assign| *assign == call);
         self.upstream.on_completed(now, call, &result, &mut self.watch);
+        self.snapshot_ends.on_completed(now, call, &result, &mut self.watch);
         self.compaction.on_completed(call, &result, &mut self.link);
         if self.watch.owns(call) {
             self.watch.on_completed(now, result)?;
@@ -589,7 +600,8 @@ impl Feed {
             Phase::Positioning | Phase::Idle | Phase::Polling(_) | Phase::OutOfRange(..) => None,
         };
         let upstream = if self.is_positioned() { self.upstream.deadline() } else { None };
-        let lookups = [self.watch.deadline(), self.starts.deadline(), self.ends.deadline(), upstream];
+        let snapshots = self.snapshot_ends.deadline();
+        let lookups = [self.watch.deadline(), self.starts.deadline(), self.ends.deadline(), upstream, snapshots];
         [phase, self.confirm_at, self.link.deadline()].into_iter().chain(lookups).flatten().min()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A *pass* visits those queries, the most distant first. It looks up the ends of each one's inputs, and waits until
 //! the query's consumer group has reached them. The results of all earlier records are then committed.
-//! The metadata of those offsets has the times up to which the query's output is complete.
+//! The metadata of those offsets has the times up to which the query's output is complete, and the phase of its snapshot.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use tidelog_client::link::Link;
 use tidelog_client::{CallId, ErrorCode, IsolationLevel, OffsetSpec, Operation, Outcome, Topic};
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_sql::catalog::{Catalog, Query};
-use tidelog_sql::engine::Times;
+use tidelog_sql::engine::{Phase, Times};
 use tidelog_sql::plan::Input;
 use tidelog_sql::source::SourceKind;
 
@@ -45,6 +45,13 @@ pub(crate) fn stream_writers<'a>(query: &Query, catalog: &'a Catalog) -> Vec<&'a
     writers
 }
 
+/// Returns the queries whose results reach any input of a query, in the same order.
+pub(crate) fn all_writers<'a>(query: &Query, catalog: &'a Catalog) -> Vec<&'a Query> {
+    let mut writers = catalog.upstream(query.plan.inputs.iter().map(|input| input.source.topic.as_str()));
+    writers.retain(|writer| writer.plan.flink.is_none() && query.plan.flink.is_none());
+    writers
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Writer {
     id: String,
@@ -67,6 +74,8 @@ pub(super) struct Pass {
     pub(super) began_at: Instant,
     /// For each output, the times of its writers, unless one has published none.
     pub(super) times: BTreeMap<String, Option<Times>>,
+    /// The same for the least phase of their snapshots.
+    pub(super) phases: BTreeMap<String, Option<Phase>>,
     /// The writer that it waits for.
     index: usize,
     /// The ends of its inputs. They are looked up again each time, because a log may be truncated.
@@ -80,6 +89,7 @@ impl Pass {
         Self {
             began_at: now,
             times: BTreeMap::new(),
+            phases: BTreeMap::new(),
             index: 0,
             ends: BTreeMap::new(),
             calls: BTreeMap::new(),
@@ -106,9 +116,13 @@ impl Pass {
                 [] => vec![Operation::Describe { topics: Some(writer.topics.clone()) }],
                 [Ok(Outcome::Cluster { topics, .. })] => lookups(writer, topics).unwrap_or_default(),
                 _ if self.has_reached(&results) => {
-                    let times = published_times(&results);
+                    let metadata = metadata(&results).unwrap_or_default();
+                    let times: Option<Times> = serde_json::from_str(metadata).ok();
                     let known = self.times.entry(writer.output.clone()).or_insert(times);
                     *known = known.zip(times).map(|(known, times)| known.merge(times));
+                    let phase = published_phase(metadata);
+                    let least = self.phases.entry(writer.output.clone()).or_insert(phase);
+                    *least = phase.min(*least);
                     self.index += 1;
                     self.ends.clear();
                     continue;
@@ -160,9 +174,14 @@ impl Pass {
     }
 }
 
-fn published_times(results: &[CallResult]) -> Option<Times> {
+fn metadata(results: &[CallResult]) -> Option<&str> {
     let Some(Ok(Outcome::GroupOffsets { offsets })) = results.last() else { return None };
-    offsets.iter().find_map(|offset| serde_json::from_str(offset.metadata.as_deref()?).ok())
+    offsets.iter().filter_map(|offset| offset.metadata.as_deref()).find(|text| !text.is_empty())
+}
+
+fn published_phase(metadata: &str) -> Option<Phase> {
+    let mut json: serde_json::Value = serde_json::from_str(metadata).ok()?;
+    serde_json::from_value(json.get_mut("snapshot")?.take()).ok()
 }
 
 /// Returns `None` while a partition has no leader. A topic that does not exist has no records to wait for.

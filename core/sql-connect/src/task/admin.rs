@@ -91,7 +91,11 @@ impl Admin {
                 *offset = at.offset.min(*offset);
             }
         }
-        let metadata = progress.output.map(|times| serde_json::json!(times).to_string());
+        let mut metadata = progress.output.map(|times| serde_json::json!(times));
+        if let Some(phase) = progress.output_phase {
+            metadata.get_or_insert_default()["snapshot"] = serde_json::json!(phase);
+        }
+        let metadata = metadata.map(|json| json.to_string());
         let offsets = offsets.into_iter().map(|((topic, partition), at)| {
             let mut offset = GroupOffset::new(topic.to_owned(), partition, Offset(at));
             offset.metadata.clone_from(&metadata);

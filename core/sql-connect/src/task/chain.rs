@@ -8,7 +8,7 @@ use tidelog_sql::engine::Writers;
 use tidelog_sql::plan::Input;
 
 use crate::class::QuerySpec;
-use crate::feed::{Writer, awaited, stream_writers};
+use crate::feed::{Writer, all_writers, awaited, stream_writers};
 use crate::service::Service;
 
 /// The queries that read the output, directly or through others.
@@ -43,6 +43,8 @@ pub(super) struct Chain {
     pub(super) followed: Option<Vec<Writer>>,
     /// For each input, those of them that publish their times.
     pub(super) writers: Vec<Writers>,
+    /// The queries that write any input, and so know when its snapshot has ended.
+    pub(super) all_writers: Vec<Writer>,
     pub(super) readers: Readers,
 }
 
@@ -54,6 +56,7 @@ impl Chain {
             awaited: Some(Vec::new()),
             followed,
             writers: vec![Writers::Unknown; query.plan.inputs.len()],
+            all_writers: Vec::new(),
             readers: Readers::default(),
         }
     }
@@ -63,10 +66,11 @@ impl Chain {
         let query = &spec.query;
         let readers = Readers::find(query, catalog);
         let awaited = find_awaited(spec, catalog);
+        let all_writers = to_writers(&spec.service, &all_writers(query, catalog));
         // No window depends on the times of the inputs, so their writers need not be followed.
         if !query.plan.has_windows() && !readers.has_windows {
             let writers = vec![Writers::Unknown; query.plan.inputs.len()];
-            return Self { awaited, followed: None, writers, readers };
+            return Self { awaited, followed: None, writers, all_writers, readers };
         }
 
         let followed = stream_writers(query, catalog);
@@ -74,7 +78,7 @@ impl Chain {
         for input in &query.plan.inputs {
             writers.push(classify_writers(input, &followed));
         }
-        Self { awaited, followed: Some(to_writers(&spec.service, &followed)), writers, readers }
+        Self { awaited, followed: Some(to_writers(&spec.service, &followed)), writers, all_writers, readers }
     }
 }
 

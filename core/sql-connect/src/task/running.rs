@@ -110,6 +110,7 @@ impl Running {
         let Runner { engine, feed, .. } = &mut self.runner;
         feed.set_writers(now, &chain.awaited);
         feed.follow(chain.followed.as_deref());
+        feed.follow_snapshots(&chain.all_writers);
         chain.writers.iter().enumerate().for_each(|(input, writers)| engine.set_writers(input, *writers));
     }
 

@@ -3,12 +3,9 @@
 //! A truncate stays the first record of its partition until a tombstone for each row has passed through the operators.
 //! That takes as many steps as it needs, and after a restart it continues with the rows that are left.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
-
+use super::progress::CapturedProgress;
 use super::records::{QueryError, Record};
-use super::row_check::{Presence, RowCheck};
+use super::row_check::RowCheck;
 use super::stored_rows::StoredRows;
 use super::truncates::{Kind, Truncates, Verdict};
 use super::work::{Event, Outcome, Work};
@@ -18,13 +15,6 @@ use crate::value::Value;
 
 /// The header of a record in a table's copy that only supplies values to the next one.
 pub(super) const FORMER_HEADER: &str = "__sql_former";
-
-/// The part of a query's progress that belongs to one [`Captured`].
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct CapturedProgress {
-    truncates: Truncates,
-    columns: BTreeMap<String, Presence>,
-}
 
 /// The next piece of work for a truncate.
 pub(super) enum Deletion {

@@ -9,11 +9,12 @@ use std::collections::BinaryHeap;
 use tidelog_protocol::mutants::{Mutant, Mutants};
 use tidelog_protocol::work_limits::{WorkLimit, WorkLimits};
 
-use super::captured::{Captured, CapturedProgress, Deletion};
+use super::captured::{Captured, Deletion};
 use super::marks::{Mark, Marks};
 use super::partition::{Fetch, Partition};
+use super::progress::{CapturedProgress, PartitionProgress, Phase, Progress};
 use super::reader::{Reader, Unread};
-use super::records::{PartitionProgress, Phase, Progress, Record};
+use super::records::Record;
 use super::snapshots::Snapshots;
 use super::truncates::Kind;
 use super::watermark::{HEADER, Origin, SourcePartition, Times, Writers};
@@ -273,7 +274,7 @@ impl Inputs {
             times = Some(Times { largest: if self.follows_snapshots { own_time } else { i64::MIN }, ..Times::NONE });
             // A snapshot precedes the changes in all partitions, and its last row follows its other rows.
             if !*is_table || self.is_lookup || partition.stream_time == i64::MIN {
-                time = partition.stream_time.saturating_add(mark.is_last().into());
+                time = if mark.is_last() { partition.stream_time.saturating_add(1) } else { i64::MIN };
             }
         } else if *is_table && matches!(reader.kind, Kind::Marker(_)) {
             // A snapshot may start with a truncate, so the table still counts as one without records.
@@ -324,20 +325,47 @@ impl Inputs {
         }
         // The table of an input without records may come later in the snapshot of another input. The snapshot of a
         // table that is only looked up does not delay an ordinary stream for that reason.
-        let has_snapshot = |other: usize| {
-            self.sources[other].is_table == self.sources[0].is_table && self.snapshots.phase(other).is_some()
-        };
-        self.sources[input].partitions.iter().all(|it| it.times().largest == i64::MIN)
-            && (0..self.sources.len()).any(has_snapshot)
+        self.sources[input].partitions.iter().all(|it| it.times().largest == i64::MIN) && self.relays_snapshot()
     }
 
-    /// Ends a snapshot whose last row seems to have been filtered out, and returns its input.
+    /// Returns the inputs whose records have results, unlike those of a table that a stream only looks up.
+    fn with_results(&self) -> impl Iterator<Item = usize> {
+        (0..self.sources.len()).filter(|input| self.sources[*input].is_table == self.sources[0].is_table)
+    }
+
+    fn relays_snapshot(&self) -> bool {
+        self.with_results().any(|input| self.snapshots.phase(input).is_some())
+    }
+
+    /// Returns how far the snapshots of the inputs that have results have come together.
+    pub(super) fn relayed_phase(&self) -> Option<Phase> {
+        if !self.relays_snapshot() {
+            None
+        } else if self.with_results().any(|input| self.awaits_snapshot(input)) {
+            Some(Phase::Reading)
+        } else {
+            Some(if self.snapshots.is_over() { Phase::Over } else { Phase::TableRead })
+        }
+    }
+
+    /// Ends the wait for an input, unless that has records left to process.
+    pub(super) fn end_snapshot(&mut self, input: usize, phase: Phase) {
+        if self.awaits_snapshot(input) && self.sources[input].partitions.iter().all(|it| it.queue.is_empty()) {
+            self.snapshots.set(input, phase);
+        }
+    }
+
+    /// Ends a snapshot whose last row seems to be filtered out, or whose table seems to be empty. Returns its input.
     pub(super) fn end_silent_snapshot(&mut self, elapsed: u64) -> Option<usize> {
-        let is_silent = |input: &usize| {
-            self.snapshots.phase(*input) == Some(Phase::Reading)
-                && self.sources[*input].partitions.iter().all(|it| it.silence(elapsed) >= SNAPSHOT_PAUSE_MS)
+        let count = self.sources.len();
+        let is_silent =
+            |input: usize| self.sources[input].partitions.iter().all(|it| it.silence(elapsed) >= SNAPSHOT_PAUSE_MS);
+        // The turn of a table without records cannot come while another one is being read.
+        let is_paused = (0..count).all(|input| self.snapshots.phase(input).is_none() || is_silent(input));
+        let has_ended = |input: &usize| {
+            self.awaits_snapshot(*input) && is_silent(*input) && (is_paused || self.snapshots.phase(*input).is_some())
         };
-        let input = (0..self.sources.len()).find(is_silent)?;
+        let input = (0..count).find(has_ended)?;
         self.snapshots.set(input, Phase::TableRead);
         Some(input)
     }

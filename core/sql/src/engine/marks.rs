@@ -8,7 +8,7 @@ use crate::source::Source;
 use crate::types::{Field, SqlType};
 use crate::value::Value;
 
-/// Its value is the text of Debezium's `source.snapshot`.
+/// Its value is a text of Debezium's `source.snapshot`, or `concurrent`.
 pub(super) const HEADER: &str = "__tidelog.snapshot";
 
 /// The position of a row in its snapshot.
@@ -18,6 +18,8 @@ pub(super) enum Mark {
     Middle,
     /// Such a snapshot does not mark its first and last rows.
     Incremental,
+    /// Not a row, but a change that a query has written before the end of a snapshot.
+    Concurrent,
     LastOfTable,
     Last,
 }
@@ -30,6 +32,7 @@ impl Mark {
             b"first" | b"first_in_data_collection" => Some(Self::First),
             b"true" => Some(Self::Middle),
             b"incremental" => Some(Self::Incremental),
+            b"concurrent" => Some(Self::Concurrent),
             b"last_in_data_collection" => Some(Self::LastOfTable),
             b"last" => Some(Self::Last),
             _ => None,
@@ -50,6 +53,7 @@ impl Mark {
             Self::First => "first_in_data_collection",
             Self::Middle => "true",
             Self::Incremental => "incremental",
+            Self::Concurrent => "concurrent",
             Self::LastOfTable => "last_in_data_collection",
             Self::Last => "last",
         };

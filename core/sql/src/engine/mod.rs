@@ -15,6 +15,7 @@ mod marks;
 mod members;
 mod partition;
 mod pipeline;
+mod progress;
 mod reader;
 mod records;
 mod row_check;
@@ -34,9 +35,9 @@ mod work;
 
 pub use inputs::Now;
 pub use partition::Fetch;
+pub use progress::{PartitionProgress, Phase, Progress, Step};
 pub use records::{
-    ErrorRecord, Header, MISMATCH_HINT, OutputRecord, PartitionProgress, Problem, Progress, QueryError, Record,
-    ResultRow, SKIP_HINT, Step,
+    ErrorRecord, Header, MISMATCH_HINT, OutputRecord, Problem, QueryError, Record, ResultRow, SKIP_HINT,
 };
 pub use run::{Engine, Settings, Status};
 pub use store::{Change, MemoryStore, Store, StoreError};

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use super::marks::Mark;
-use super::records::{PartitionProgress, Record};
+use super::progress::PartitionProgress;
+use super::records::Record;
 use super::truncates::Kind;
 use super::watermark::{Times, Writers};
 use super::work::Event;

@@ -4,7 +4,8 @@ use super::aggregate::Aggregator;
 use super::cache::Row;
 use super::inputs::Inputs;
 use super::join::{Hand, Joiner};
-use super::records::Progress;
+use super::marks::Mark;
+use super::progress::{Phase, Progress};
 use super::sink::Sink;
 use super::store::Store;
 use super::watermark::Times;
@@ -38,6 +39,8 @@ pub(super) struct Pipeline {
     advance_on_idle: Option<u64>,
     /// When all partitions of all streams had become idle.
     idle_since: Option<u64>,
+    /// The mark of the last record's results, which a foreign-key join may write in later steps.
+    pub(super) mark: Option<Mark>,
     /// Buffers for the results of joins.
     spare: Vec<Vec<Event>>,
 }
@@ -59,7 +62,9 @@ impl Pipeline {
             && plan.filter.is_none()
             && plan.table_functions.is_empty()
             && plan.aggregation.is_none();
+        let is_in_snapshot = progress.unfinished.is_some() && progress.output_phase == Some(Phase::Reading);
         Self {
+            mark: is_in_snapshot.then_some(Mark::Middle),
             filter: plan.filter.clone(),
             table_functions: plan.table_functions.clone(),
             table_key: plan.table_key.clone(),
@@ -250,6 +255,11 @@ impl Pipeline {
 
     fn close_row(&mut self, join: usize, work: &mut Work<'_>) -> Outcome<bool> {
         let mut results = self.spare.pop().unwrap_or_default();
+        if let Some(mark) = self.mark
+            && self.joins[join].is_unfinished()
+        {
+            mark.write(&mut work.headers);
+        }
         let was_due = self.joins[join].close_next(&mut results, work)?;
         self.feed_all(join + 1, results, work).map(|_| was_due)
     }

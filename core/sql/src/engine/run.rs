@@ -9,8 +9,10 @@ use super::inputs::{Index, Inputs, Next, Now};
 use super::marks::Mark;
 use super::partition::Fetch;
 use super::pipeline::Pipeline;
+use super::progress::{PartitionProgress, Phase, Progress, Step, before};
 use super::reader::Unread;
-use super::records::{OutputRecord, PartitionProgress, Problem, Progress, QueryError, Record, Step, before};
+use super::records::{OutputRecord, Problem, QueryError, Record};
+use super::snapshots::mark_results;
 use super::store::{Store, StoreError};
 use super::watermark::{Times, Writers};
 use super::work::Memory;
@@ -85,6 +87,10 @@ pub struct Engine {
     /// As of the last step.
     progress: Progress,
     has_input_ended: bool,
+    /// Whether a join reads the results.
+    is_joined: bool,
+    /// Whether the results of changes tell the readers to wait for a snapshot.
+    delays_readers: bool,
     /// The input, the partition and the offset of the last record.
     last: Option<(usize, usize, i64)>,
 }
@@ -138,6 +144,8 @@ impl Engine {
             last: progress.unfinished,
             progress,
             has_input_ended: false,
+            is_joined: false,
+            delays_readers: false,
         };
         engine.update_cache_limit(store);
         Ok(engine)
@@ -178,6 +186,17 @@ impl Engine {
         self.inputs.publish((input, partition as usize), offset, times);
     }
 
+    /// Returns whether the query waits for the end of a snapshot in an input.
+    pub fn awaits_snapshot(&self) -> bool {
+        (0..self.plan.inputs.len()).any(|input| self.inputs.awaits_snapshot(input))
+    }
+
+    /// Reports that the writers of an input have finished a snapshot, and that all their records have been pushed. That
+    /// has no effect while some are queued, so repeat it as long as the query [waits](Self::awaits_snapshot).
+    pub fn end_snapshot(&mut self, input: usize, phase: Phase) {
+        self.inputs.end_snapshot(input, phase);
+    }
+
     /// Adds the header with the watermarks to a record of a step, if its readers need that. Call it for each record in
     /// order, with the partition that it goes to. `is_insert` is whether the statement is INSERT INTO.
     pub fn stamp(&mut self, record: &mut OutputRecord, partition: u32, partitions: u32, is_insert: bool) {
@@ -188,6 +207,7 @@ impl Engine {
 
     /// Sets whether a join reads the results. The engine then merges no updates, because a record may meet any of them.
     pub fn set_joined(&mut self, is_joined: bool) {
+        self.is_joined = is_joined;
         self.memory.writes_every_update = is_joined || self.plan.options.writes_every_update;
     }
 
@@ -260,12 +280,17 @@ impl Engine {
         Ok(Status::Yielded)
     }
 
-    /// Keeps a join from waiting forever for the end of a snapshot.
+    /// Keeps a join, and those that read its results, from waiting forever for the end of a snapshot.
     fn end_silent_snapshot(&mut self, now: Now, store: &mut dyn Store) -> Result<(), QueryError> {
-        if self.pipeline.waiting_joins().is_empty() {
+        let has_waiting_rows = !self.pipeline.waiting_joins().is_empty();
+        if !has_waiting_rows && !self.delays_readers {
             return Ok(());
         }
         let Some(input) = self.inputs.end_silent_snapshot(now.elapsed) else { return Ok(()) };
+        // Without a join that has waited, no result lacks a row.
+        if !has_waiting_rows && !self.is_joined {
+            return Ok(());
+        }
         let message = format!(
             "the snapshot in {} has had no row for {} minutes, so the join stops waiting for its end: if more rows \
              follow, create the query again",
@@ -275,17 +300,16 @@ impl Engine {
         self.memory.work(store).skip(Problem::Incomplete, message)
     }
 
-    /// Marks the last result of a finished snapshot, which need not be that of its last row.
-    fn mark_end_of_snapshot(&self, records: &mut [OutputRecord]) {
-        if let Some(last) = records.last_mut()
-            && matches!(Mark::of(&last.headers), Some(Mark::First | Mark::Middle))
-            && !(0..self.plan.inputs.len()).any(|input| self.inputs.awaits_snapshot(input))
-            && self.pipeline.waiting_joins().is_empty()
-            && !self.pipeline.is_unfinished()
-        {
-            let mark = if self.inputs.snapshots.is_over() { Mark::Last } else { Mark::LastOfTable };
-            mark.write(&mut last.headers);
+    /// Marks the results of a step, and returns how far the snapshot in the output has come with them.
+    fn relay_snapshot(&mut self, records: &mut [OutputRecord]) -> Option<Phase> {
+        let mut phase = self.inputs.relayed_phase()?;
+        if !self.pipeline.waiting_joins().is_empty() || self.pipeline.mark.is_some() && self.pipeline.is_unfinished() {
+            phase = Phase::Reading;
         }
+        let has_changes = mark_results(records, phase, self.settings.record_bytes);
+        self.delays_readers =
+            phase == Phase::Reading && !self.plan.joins.is_empty() && (self.delays_readers || has_changes);
+        Some(phase)
     }
 
     /// A query without joins does not follow its times from record to record. Earlier ones are always safe to pass on.
@@ -349,6 +373,7 @@ impl Engine {
 
     /// Passes the next tombstone of a truncate to the operators. Returns false if there are no more.
     fn delete_next(&mut self, index: Index, store: &mut dyn Store) -> Result<bool, QueryError> {
+        self.pipeline.mark = None;
         let mut work = self.memory.work(store);
         let Deletion::Next(tombstone) = self.inputs.delete_next(index, &mut work)? else { return Ok(false) };
         if let Some(tombstone) = tombstone {
@@ -383,9 +408,9 @@ impl Engine {
         }
         work.headers = record.headers;
         work.timestamp = record.timestamp;
-        if let Some(mark) = mark {
-            work.ends_snapshot = mark.is_last() && self.plan.sink().is_some();
-            let relayed = if mark.is_last() { Mark::Middle } else { mark };
+        work.ends_snapshot = mark.is_some_and(Mark::is_last) && self.plan.sink().is_some();
+        self.pipeline.mark = mark.map(|mark| if mark.is_last() { Mark::Middle } else { mark });
+        if let Some(relayed) = self.pipeline.mark {
             relayed.write(&mut work.headers);
         }
         if let Some((problem, message)) = skipped {
@@ -403,7 +428,7 @@ impl Engine {
         self.pipeline.end_step(&mut self.memory.work(store))?;
         self.update_cache_limit(store);
         let mut step = std::mem::take(&mut self.memory.step);
-        self.mark_end_of_snapshot(&mut step.records);
+        let output_phase = self.relay_snapshot(&mut step.records);
         let fatal = &self.plan.options.fatal_problems;
         if let Some(error) = step.errors.iter().find(|error| fatal.iter().any(|name| name == error.problem.name())) {
             return Err(QueryError::Skipped(error.clone()));
@@ -419,6 +444,7 @@ impl Engine {
             sequence: self.memory.sequence,
             has_loaded_tables: self.inputs.has_loaded_tables,
             snapshots: self.inputs.snapshots.0.clone(),
+            output_phase,
             captured: self.inputs.captured_progress(),
             compactions: self.pipeline.compactions(),
             waiting_joins: self.pipeline.waiting_joins(),

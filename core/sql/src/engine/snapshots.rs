@@ -4,7 +4,11 @@
 //! the lack of a row tells anything about the rows that follow.
 
 use super::marks::Mark;
-use super::records::Phase;
+use super::progress::Phase;
+use super::records::{OutputRecord, payload_size};
+
+/// The most that a mark adds to a record.
+const MARK_BYTES: usize = 64;
 
 /// The phase of each input that has had a row of a snapshot. It is empty for a query that has met none.
 pub(super) struct Snapshots(pub(super) Vec<Option<Phase>>);
@@ -42,7 +46,31 @@ impl Snapshots {
         match mark {
             Mark::LastOfTable => self.set(input, Phase::TableRead),
             Mark::Last => self.set(input, Phase::Over),
-            Mark::First | Mark::Middle | Mark::Incremental => {}
+            Mark::First | Mark::Middle | Mark::Incremental | Mark::Concurrent => {}
         }
     }
+}
+
+/// Marks the results of a step, after which the output is in `phase`. Returns whether it has marked a change.
+pub(super) fn mark_results(records: &mut [OutputRecord], phase: Phase, record_bytes: usize) -> bool {
+    let is_row = |record: &OutputRecord| matches!(Mark::of(&record.headers), Some(Mark::First | Mark::Middle));
+    let end = if phase == Phase::Reading { records.len() } else { records.iter().rposition(is_row).unwrap_or(0) };
+    let mut has_changes = false;
+    // The first result without a mark ends the snapshot for the readers.
+    for record in &mut records[..end] {
+        let fits = payload_size(&record.key, &record.value, &record.headers) + MARK_BYTES <= record_bytes;
+        if fits && Mark::of(&record.headers).is_none() {
+            Mark::Concurrent.write(&mut record.headers);
+            has_changes = true;
+        }
+    }
+    // The last result need not be that of the last row.
+    if let Some(last) = records.last_mut()
+        && phase != Phase::Reading
+        && is_row(last)
+    {
+        let mark = if phase == Phase::Over { Mark::Last } else { Mark::LastOfTable };
+        mark.write(&mut last.headers);
+    }
+    has_changes
 }

@@ -5,7 +5,8 @@ use tidelog_protocol::work_limits::WorkLimit;
 
 use super::cache::{Cache, State};
 use super::marks::Mark;
-use super::records::{ErrorRecord, Header, Problem, QueryError, Step};
+use super::progress::Step;
+use super::records::{ErrorRecord, Header, Problem, QueryError};
 use super::store::Store;
 use super::watermark::{SourcePartition, Times};
 use crate::context::Context;
@@ -133,7 +134,7 @@ impl Work<'_> {
 
     /// Returns whether the record is a row of a snapshot.
     pub(super) fn is_snapshot(&self) -> bool {
-        Mark::of(&self.headers).is_some()
+        Mark::of(&self.headers).is_some_and(|mark| mark != Mark::Concurrent)
     }
 
     /// Returns whether an update may replace an earlier one of its key in this step.
