@@ -204,7 +204,7 @@ fn plain_text_is_a_decimal_only_if_it_spells_a_number() {
         encode_standard(&parse(Avro, &nullable), text).unwrap_err();
     }
     assert_eq!(encode(&parse(Avro, &decimal(2)), r#""12.34""#), Ok(framed(&[0x04, 0xd2])));
-    assert_eq!(encode_standard(&parse(Avro, &fixed), r#""n/a""#), Ok(framed(b"n/a")));
+    assert_eq!(encode_standard(&parse(Avro, &fixed), r#""\u0001/a""#), Ok(framed(b"\x01/a")));
 }
 
 #[test]

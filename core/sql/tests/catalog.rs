@@ -91,7 +91,7 @@ fn a_stored_plan_hides_its_literals_and_names_its_version() {
     let stored = plan.encode();
     assert!(!stored.contains('$'));
     assert_eq!(Plan::decode(&stored), Ok(plan));
-    assert_eq!(Plan::decode(&stored.replacen("1:", "4:", 1)), Err(StoredError::UnsupportedVersion(4)));
+    assert_eq!(Plan::decode(&stored.replacen("4:", "5:", 1)), Err(StoredError::UnsupportedVersion(5)));
 }
 
 #[test]

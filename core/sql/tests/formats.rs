@@ -238,7 +238,7 @@ fn an_added_column_changes_only_the_queries_whose_statements_are_new() {
     server.execute(script).unwrap();
     register(&mut server, &["id", "v", "x"]);
     server.execute(later).unwrap();
-    assert_eq!([width(&server, "o"), width(&server, "p")], [2, 3]);
+    assert_eq!([width(&server, "O"), width(&server, "P")], [2, 3]);
 
     register(&mut server, &["id", "v", "x", "y"]);
     let before = server.catalog.clone();
@@ -246,5 +246,5 @@ fn an_added_column_changes_only_the_queries_whose_statements_are_new() {
     assert_eq!(server.catalog, before);
 
     server.execute("CREATE OR REPLACE TABLE o AS SELECT id, v, y FROM c").unwrap();
-    assert_eq!(width(&server, "o"), 3);
+    assert_eq!(width(&server, "O"), 3);
 }

@@ -86,8 +86,17 @@ pub struct Property {
 
 const TYPES: [&str; 6] = ["boolean", "integer", "number", "string", "array", "object"];
 /// The first three also apply to each type of a list.
-const KEYWORDS: [&str; 8] =
-    ["enum", "const", "connect.type", "title", "description", "default", "connect.version", "connect.parameters"];
+const KEYWORDS: [&str; 9] = [
+    "enum",
+    "const",
+    "connect.type",
+    "title",
+    "description",
+    "default",
+    "connect.version",
+    "connect.parameters",
+    "tidelog.unit",
+];
 
 /// `documents` pairs each document of `resources` with the original, which has the order and the digits.
 pub(super) fn of<'a>(

@@ -120,6 +120,9 @@ fn scalar(ty: &str, node: &Value) -> Shape {
     if let (Some(unit), true) = (Unit::named(title), title.starts_with(CONNECT)) {
         return Shape::Time(unit);
     }
+    if let Some(unit) = Unit::named(text(node, "tidelog.unit")) {
+        return Shape::Time(unit);
+    }
     let parameter = |name: &str| text(node.get("connect.parameters")?, name).parse().ok();
     let precision = parameter("connect.decimal.precision").unwrap_or(DEFAULT_PRECISION);
     let scale = parameter("scale").unwrap_or(0);

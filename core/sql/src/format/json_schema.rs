@@ -240,8 +240,11 @@ fn optional(ty: &SqlType) -> Json {
 fn required(ty: &SqlType) -> Json {
     let plain = |ty: &str, connect: &str| json!({"type": ty, "connect.type": connect});
     let logical = |ty: &str, connect: &str, class: &str| json!({"type": ty, "connect.type": connect, "title": format!("{CONNECT}{class}"), "connect.version": 1});
-    // Connect has no types with microseconds, and its sinks know Debezium's.
-    let micros = |class: &str| json!({"type": "integer", "connect.type": "int64", "title": format!("io.debezium.time.{class}"), "connect.version": 1});
+    // Connect has no types with microseconds, and its sinks know Debezium's. SQL infers a number from those alone.
+    let micros = |class: &str, unit: &str| {
+        let title = format!("io.debezium.time.{class}");
+        json!({"type": "integer", "connect.type": "int64", "title": title, "connect.version": 1, "tidelog.unit": unit})
+    };
     match ty {
         SqlType::Boolean => json!({"type": "boolean"}),
         SqlType::Int => plain("integer", "int32"),
@@ -258,8 +261,8 @@ fn required(ty: &SqlType) -> Json {
         SqlType::Date => logical("integer", "int32", "Date"),
         SqlType::Time => logical("integer", "int32", "Time"),
         SqlType::Timestamp => logical("integer", "int64", "Timestamp"),
-        SqlType::MicroTime => micros("MicroTime"),
-        SqlType::MicroTimestamp => micros("MicroTimestamp"),
+        SqlType::MicroTime => micros("MicroTime", "time-micros"),
+        SqlType::MicroTimestamp => micros("MicroTimestamp", "timestamp-micros"),
         SqlType::Array(item) => json!({"type": "array", "items": optional(item)}),
         SqlType::Map(_, value) => {
             json!({"type": "object", "connect.type": "map", "additionalProperties": optional(value)})
