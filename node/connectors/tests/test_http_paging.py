@@ -89,7 +89,7 @@ def test_response_after_the_last_page_number_ends_the_scan(broker, worker, end):
     with Api(lambda request: end if request.query["page"] == "3" else respond(request)) as api:
         worker.create("in", by_timestamp(api) | {PARAMS: "page=${page}", "http.response.policy.codes.skip": 404})
         wait_until(lambda: worker.offsets("in"))
-        assert values(broker, broker.count("rows")) == rows(6)
+        assert values(broker, broker.count_committed("rows")) == rows(6)
 
 
 def test_tasks_share_the_entities(broker, worker):
@@ -127,7 +127,7 @@ def test_bad_rows_become_dead_letters_once(broker, worker):
         wait_until(lambda: "'key': '3'" in str(worker.offsets("in")))
         assert values(broker, 2) == rows(2, 4)
         reasons = ["cannot parse the timestamp", "no value at /id", 'topic rows, key "1"']
-        for letter, reason in zip(broker.consume("dead", broker.count("dead")), reasons, strict=True):
+        for letter, reason in zip(broker.consume("dead", broker.count_committed("dead")), reasons, strict=True):
             assert reason in str(letter.headers())
 
 
@@ -137,4 +137,4 @@ def test_long_scan_stays_within_the_memory_limit(broker, worker):
         settings = {NEXT: "/link", "http.offset.lookback.millis": LARGE_ROWS, "http.timer": "FixedIntervalTimer"}
         worker.create("in", by_timestamp(api) | settings | {"http.timer.interval.millis": 3_600_000})
         wait_until(lambda: "'key'" in str(worker.offsets("in")), timeout=1800)
-        assert broker.count("rows") == LARGE_ROWS and worker.peak_memory() < 300 << 20
+        assert broker.count_committed("rows") == LARGE_ROWS and worker.peak_memory() < 300 << 20
