@@ -29,9 +29,9 @@ pub(crate) const KEYS: [Key; 4] = [
         Type::String,
         Medium,
         "When an exactly-once task commits: after each batch (poll), periodically (interval), or when the connector \
-         asks for it (connector).",
+         asks for it (connector). Without a value, it commits after each batch, but only every 500 ms while it has a \
+         backlog.",
     )
-    .or("poll")
     .in_group("Exactly Once Support", "Transaction boundary"),
     Key::new(
         INTERVAL,
@@ -52,6 +52,8 @@ pub(crate) const KEYS: [Key; 4] = [
 /// When an exactly-once task commits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Boundary {
+    /// Like `Poll`, but a busy source commits less often.
+    Adaptive,
     Poll,
     /// `None` stands for the worker's `offset.flush.interval.ms`.
     Interval(Option<Duration>),
@@ -92,8 +94,9 @@ impl Delivery {
             settings.parse(INTERVAL, |it| value::number(it, &(0..=max)).map(Duration::from_millis).ok_or(why));
         let boundaries =
             [("poll", Boundary::Poll), ("interval", Boundary::Interval(interval)), ("connector", Boundary::Connector)];
-        let boundary = settings.optional_choice(BOUNDARY, &boundaries).unwrap_or(Boundary::Poll);
-        let requests = [(SUPPORT, is_required), (BOUNDARY, boundary != Boundary::Poll), (INTERVAL, interval.is_some())];
+        let boundary = settings.optional_choice(BOUNDARY, &boundaries).unwrap_or(Boundary::Adaptive);
+        let has_boundary = !matches!(boundary, Boundary::Adaptive | Boundary::Poll);
+        let requests = [(SUPPORT, is_required), (BOUNDARY, has_boundary), (INTERVAL, interval.is_some())];
         let requested = requests.into_iter().filter_map(|(key, is_set)| is_set.then_some(key));
         if builtin.is_some_and(Builtin::is_sink) {
             for key in requested {

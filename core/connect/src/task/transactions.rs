@@ -2,7 +2,8 @@
 //!
 //! A transaction ends only at a boundary, where the source offsets cover all its records. Its offsets are produced
 //! last, because they block every reader of the offsets topic until it ends. Batches that arrive during a commit are
-//! held, and share the next transaction.
+//! held, and share the next transaction. If they are many, the source is busy, and by default that transaction stays
+//! open for a while, because each commit pauses the conversion of records.
 //!
 //! A source that cannot replay has nothing to gain from waiting for an offset, so its transactions also end without one.
 //! So do those of a source that is not required to deliver exactly once, just before they would time out.
@@ -32,10 +33,14 @@ pub(super) const INIT_CALL: CallId = CallId(1 << 61);
 /// How long the records of a source that has never had an offset wait for one.
 const FIRST_OFFSET_WAIT: Duration = Duration::from_millis(500);
 
+/// A source is busy if this many bytes have arrived during a commit. Its next transaction lasts for [`BUSY_INTERVAL`].
+const BUSY_BYTES: u64 = 256 * 1024;
+const BUSY_INTERVAL: Duration = Duration::from_millis(500);
+
 #[derive(Debug)]
 enum Held {
-    /// Records, with the time at which they arrived.
-    Records(Timestamp, Vec<SourceRecord>),
+    /// Records, with the time at which they arrived and their size.
+    Records(Timestamp, Vec<SourceRecord>, u64),
     Boundary,
 }
 
@@ -59,7 +64,10 @@ enum Phase {
 pub(super) struct Transactions {
     /// Whether the connector chooses the boundaries.
     is_manual: bool,
+    /// For how long the next transaction stays open.
     interval: Duration,
+    /// The interval while the source is busy, unless the user has chosen a boundary.
+    busy_interval: Option<Duration>,
     offsets_topics: Vec<String>,
     /// `None` until the attempt is confirmed.
     pub(super) stored: Option<StoredOffsets>,
@@ -91,9 +99,13 @@ pub(super) struct Transactions {
 impl Transactions {
     pub(super) fn new(spec: &TaskSpec, config: &ExactlyOnce) -> Self {
         let default = spec.flush_every.min(Duration(spec.transaction_timeout().0 / 2));
+        let can_replay = spec.builtin.connector().can_replay();
+        // A queue sends nothing more until its messages are committed.
+        let adapts = config.boundary == Boundary::Adaptive && can_replay;
         Self {
             is_manual: config.boundary == Boundary::Connector,
             interval: if let Boundary::Interval(it) = config.boundary { it.unwrap_or(default) } else { Duration::ZERO },
+            busy_interval: adapts.then_some(BUSY_INTERVAL.min(default)),
             offsets_topics: config.offsets_topics.clone(),
             stored: None,
             phase: Phase::Idle,
@@ -105,7 +117,7 @@ impl Transactions {
             held_size: (0, 0),
             is_covered: true,
             last_call: INIT_CALL,
-            can_replay: spec.builtin.connector().can_replay(),
+            can_replay,
             is_optional: config.is_optional,
             has_offsets: false,
             timeout: spec.transaction_timeout(),
@@ -135,13 +147,23 @@ impl Transactions {
         let Some(last) = records.last() else { return };
         self.is_covered = last.offset.is_some();
         self.has_offsets = self.has_offsets || records.iter().any(|item| item.offset.is_some());
-        self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + bytes(&records));
         if let Some(last) = records.iter().rposition(|item| item.offset.is_some()).filter(|_| !self.is_manual) {
             let tail = records.split_off(last + 1);
-            self.held.extend([Held::Records(now, std::mem::replace(&mut records, tail)), Held::Boundary]);
+            let covered = self.count(now, std::mem::replace(&mut records, tail));
+            self.held.extend([covered, Held::Boundary]);
             self.held_boundaries += 1;
         }
-        self.held.extend((!records.is_empty()).then_some(Held::Records(now, records)));
+        if !records.is_empty() {
+            let tail = self.count(now, records);
+            self.held.push_back(tail);
+        }
+    }
+
+    /// Adds records to the held size.
+    fn count(&mut self, arrived: Timestamp, records: Vec<SourceRecord>) -> Held {
+        let size = bytes(&records);
+        self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + size);
+        Held::Records(arrived, records, size)
     }
 
     /// Queues a boundary that the connector has asked for.
@@ -204,7 +226,7 @@ impl Transactions {
                         self.phase = Phase::Open { commit_at, is_at_boundary: true };
                     }
                 }
-                Held::Records(arrived, records) => {
+                Held::Records(arrived, records, size) => {
                     if self.phase == Phase::Idle {
                         if !std::mem::take(&mut self.has_begun) {
                             self.call(Operation::BeginTransaction, actions);
@@ -215,7 +237,7 @@ impl Transactions {
                     }
                     self.phase_before = self.phase;
                     self.phase = Phase::Open { commit_at, is_at_boundary: false };
-                    self.held_size = (self.held_size.0 - records.len() as u64, self.held_size.1 - bytes(&records));
+                    self.held_size = (self.held_size.0 - records.len() as u64, self.held_size.1 - size);
                     return Some((arrived, records));
                 }
             }
@@ -224,8 +246,8 @@ impl Transactions {
 
     /// Holds the rest of the last released records again, because the first of them waits for the schema registry.
     pub(super) fn put_back(&mut self, arrived: Timestamp, records: Vec<SourceRecord>, are_all: bool) {
-        self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + bytes(&records));
-        self.held.push_front(Held::Records(arrived, records));
+        let held = self.count(arrived, records);
+        self.held.push_front(held);
         if are_all {
             self.phase = self.phase_before;
             self.has_begun = self.phase == Phase::Idle;
@@ -347,6 +369,9 @@ impl Transactions {
         let is_commit = self.phase == Phase::Committing(call);
         if is_commit {
             self.phase = Phase::Idle;
+            if let Some(busy) = self.busy_interval {
+                self.interval = if self.held_size.1 >= BUSY_BYTES { busy } else { Duration::ZERO };
+            }
         } else if self.phase == Phase::Aborting(call) {
             self.phase = Phase::Aborted;
         }

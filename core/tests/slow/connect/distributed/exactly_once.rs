@@ -40,6 +40,24 @@ fn transaction_lasts_for_the_interval_unless_the_task_stops() {
 }
 
 #[test]
+fn busy_source_commits_later_unless_its_boundary_is_stated() {
+    let large = "x".repeat(300_000);
+    for (settings, value, early) in
+        [(json!({}), &large[..], 2), (json!({}), "x", 4), (json!({ "transaction.boundary": "poll" }), &large, 4)]
+    {
+        let mut workers = running(1, settings);
+        workers.emit(0, "a-0", &["1"]);
+        workers.pass(1);
+        workers.emit(0, "a-0", &["2"]);
+        workers.emit(0, "a-0", &[value, "3"]);
+        (0..20).for_each(|_| workers.tick());
+        assert_eq!(workers.output().len(), early);
+        workers.pass(1);
+        assert_eq!(workers.output().len(), 4);
+    }
+}
+
+#[test]
 fn records_after_the_last_boundary_of_a_failed_connector_are_aborted() {
     let mut workers = running(1, json!({ "transaction.boundary": "connector" }));
     workers.emit(0, "a-0", &["1", "2"]);
