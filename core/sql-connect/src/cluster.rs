@@ -146,6 +146,11 @@ impl Cluster {
         QueryStatus::new(query, self.state.tasks.get(&connector_name(query)).unwrap_or(&SharedTask::default()))
     }
 
+    /// Returns whether the state of a query is [`Failed`](crate::QueryState::Failed), without decoding its status.
+    pub fn has_failed(&self, query: &Query) -> bool {
+        !query.is_paused && self.state.tasks.get(&connector_name(query)).is_some_and(|task| task.state == "FAILED")
+    }
+
     /// Returns the queries that this server reports in its metrics: those that it runs, and on the leader also those
     /// that no server runs.
     pub fn own_queries(&self) -> impl Iterator<Item = (&Query, QueryStatus)> {

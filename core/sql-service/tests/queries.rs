@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 use tidelog_client::{Operation, TransactionConfig};
 use tidelog_sql::ProcessingLog;
-use tidelog_sql_connect::LogSettings;
+use tidelog_sql_connect::{LogSettings, connector_name};
 use tidelog_sql_service::Input;
 
 use crate::fixture::{EVENTS, Fixture, SILENCE};
@@ -275,6 +275,31 @@ fn pull_query_does_not_read_the_statuses_of_many_queries() {
     let before = it.worker.states;
     it.ok("SHOW QUERIES;");
     assert!(it.worker.states > before);
+}
+
+#[test]
+fn pull_query_fails_while_a_query_before_its_table_has_failed() {
+    let mut it = Fixture::new(|_| {});
+    it.ok(&format!("{TABLE} CREATE TABLE q AS SELECT * FROM t; CREATE TABLE r AS SELECT * FROM q;"));
+    let query = it.service.cluster().catalog().writers("Q").next().unwrap().clone();
+    let set_state = |it: &mut Fixture, state: &'static str| {
+        let task = it.worker.state.tasks.get_mut(&connector_name(&query)).unwrap();
+        task.state = state;
+        task.trace = Some("a record does not fit".to_owned());
+    };
+    set_state(&mut it, "FAILED");
+    for pull in ["SELECT * FROM q;", "SELECT * FROM r WHERE k = 'a';"] {
+        let error = it.call("POST /query-stream", &json!({ "sql": pull })).json();
+        assert_eq!(error["error_code"], 40001, "{error}");
+        assert!(error["reason"].as_str().unwrap().contains(&query.id), "{error}");
+    }
+    assert_eq!(it.rows("SELECT * FROM t;"), json!([]));
+    assert_eq!(it.rows("SET 'tidelog.skip.mismatches'='true'; SELECT * FROM r;"), json!([]));
+    set_state(&mut it, "RESTARTING");
+    assert_eq!(it.rows("SELECT * FROM r;"), json!([]));
+    it.ok(&format!("PAUSE {};", query.id));
+    set_state(&mut it, "FAILED");
+    assert_eq!(it.rows("SELECT * FROM r;"), json!([]));
 }
 
 #[test]

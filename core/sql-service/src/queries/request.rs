@@ -15,7 +15,7 @@ use tidelog_sql_connect::{FeedInput, ResultsTopic, Start};
 
 use super::print::Printer;
 use super::reading::{Report, Rows};
-use super::table::TableQuery;
+use super::table::{self, TableQuery};
 use super::topics::TopicQuery;
 use super::writer::{Header, Writer};
 use crate::access::{self, Right};
@@ -167,6 +167,7 @@ fn start_query(
     let topic_id: TopicId = ready!(access::open(cx, &needed))?.require(&source.topic)?.id;
     require_slot(cx, kind)?;
     Poll::Ready(Ok(if uses_copy {
+        ready!(table::require_no_failed_writer(cx, plan))?;
         let topic = results.map_or_else(|| (source.topic.clone(), topic_id), |it| (it.name.clone(), it.id));
         Box::new(TableQuery::new(cx, plan.clone(), topic)?)
     } else {

@@ -1,17 +1,19 @@
 //! A pull query on a table. It waits until the local copy has reached the end of the topic, and then reads that.
 
+use std::task::{Poll, ready};
+
 use tidelog_client::Input;
 use tidelog_protocol::id::TopicId;
 use tidelog_sql::engine::{self, Engine, Record, Status, Store, TableScan};
 use tidelog_sql::plan::Plan;
-use tidelog_sql_connect::Schemas;
+use tidelog_sql_connect::{Cluster, Schemas};
 
 use super::reading::{self, Report, Rows, SchemaRequest};
 use super::writer::Writer;
 use crate::context::Context;
 use crate::copies::LocalCopy;
 use crate::processing_log;
-use crate::response::Result;
+use crate::response::{Error, Result};
 
 /// A batch for the engine ends at either size.
 const BATCH_ROWS: usize = 256;
@@ -87,6 +89,30 @@ impl TableQuery {
         }
         if self.status == Status::StateLimit { Err(reading::state_too_large()) } else { Ok(()) }
     }
+}
+
+/// Fails if a query whose results reach the table has failed, since its input may have replaced any of the rows.
+pub(super) fn require_no_failed_writer(cx: &mut Context<'_>, plan: &Plan) -> Poll<Result<()>> {
+    let table = &plan.inputs[0].source;
+    if plan.options.skips_mismatches || failed_writer(cx.cluster(), &table.topic).is_none() {
+        return Poll::Ready(Ok(()));
+    }
+    // The statuses may be a few seconds old, and another server may have resumed the query since.
+    cx.job.ignores_statuses = false;
+    ready!(cx.refresh_catalog())?;
+    let Some(id) = failed_writer(cx.cluster(), &table.topic) else { return Poll::Ready(Ok(())) };
+    // The query's own error may quote a topic that the caller must not read.
+    let reason = format!("The table {} may have outdated rows, because the query {id} has failed", table.name);
+    Poll::Ready(Err(Error::bad_statement(reason).hint(format!(
+        "EXPLAIN {id} shows why. Correct that, and RESUME or replace the query. To read the table as it is, \
+         SET 'tidelog.skip.mismatches'='true'."
+    ))))
+}
+
+/// Returns the id of the first failed query in the chains that lead to a topic.
+fn failed_writer<'a>(cluster: &'a Cluster, topic: &str) -> Option<&'a str> {
+    let writers = cluster.catalog().upstream(std::iter::once(topic));
+    writers.into_iter().find(|query| cluster.has_failed(query)).map(|query| query.id.as_str())
 }
 
 fn record_bytes(record: &Record) -> usize {
