@@ -9,6 +9,7 @@ use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{Model, Usage, Value as Datum};
 
 use super::registry::{CodecError, Lookup, Registry, by_id, require, submission};
+use super::renames::Rename;
 use super::schema::{declared_shape, generate, latest_with, reading_of, shape_of};
 use super::shape::twins_in;
 use super::spec::{Format, FormatKind};
@@ -38,6 +39,8 @@ pub(crate) struct Decoder {
     json_writers: BTreeMap<SchemaId, JsonWriter>,
     /// See [`Rules::twins`].
     twins: Vec<String>,
+    /// For change events, the declared fields of the new row, including those that are not used.
+    pub(super) row_columns: Vec<Field>,
 }
 
 /// A JSON Schema with which records were written.
@@ -55,6 +58,7 @@ struct JsonWriter {
 struct Writer {
     registered: Arc<Registered>,
     reading: Reading,
+    renames: Vec<Rename>,
     /// Whether the query may ignore a branch of a union that is the whole value, like a field that it does not use.
     ignores_branches: bool,
 }
@@ -74,6 +78,7 @@ impl Decoder {
             used_slots,
             writers: BTreeMap::new(),
             json_writers: BTreeMap::new(),
+            row_columns: Vec::new(),
         }
     }
 
@@ -106,7 +111,7 @@ impl Decoder {
                     row[slot] = kafka::read(bytes, &self.all[0].ty, self.format.is_exact)?;
                 }
             }
-            _ => return self.decode_and_inspect(bytes, header, registry, row, &mut |_, _| {}),
+            _ => return self.decode_and_inspect(bytes, header, registry, row, &mut |_, _, _| {}),
         }
         Ok(true)
     }
@@ -227,7 +232,7 @@ impl Decoder {
         header: Option<&[u8]>,
         registry: &mut dyn Registry,
         row: &mut [Value],
-        inspect: &mut dyn FnMut(&Datum, &Reading),
+        inspect: &mut dyn FnMut(&Datum, &Reading, &[Rename]),
     ) -> Result<bool, CodecError> {
         let frame = if self.format.kind.uses_registry() { Some(Frame::parse(bytes, header)?) } else { None };
         let (indexes, payload) = match &frame {
@@ -248,7 +253,7 @@ impl Decoder {
             (Model::Protobuf(schema), _) => schema.message_at(&key.1)?.decode(payload)?,
             (_, frame) => frame.map_or(Ok(Datum::Null), |frame| writer.registered.schema.decode(&frame))?,
         };
-        inspect(&datum, &writer.reading);
+        inspect(&datum, &writer.reading, &writer.renames);
         Ok(self.convert(&datum, writer, row).map_err(DataError::into_mismatch)?)
     }
 
@@ -267,7 +272,8 @@ impl Decoder {
         let reading = reading_of((&registered, indexes), &ty, &self.format, self.subject.as_deref(), registry)?;
         let has_all = |declared: Shape| matches!(declared, Shape::Union(branches) if branches.len() <= self.used.len());
         let ignores_branches = !declared_shape(&self.format, registry)?.is_some_and(has_all);
-        Ok(Writer { registered, reading, ignores_branches })
+        let renames = Rename::of_shape(&shape_of(&registered.schema, &self.format, Some(indexes))?, &self.row_columns);
+        Ok(Writer { registered, reading, renames, ignores_branches })
     }
 
     fn convert(&self, datum: &Datum, writer: &Writer, row: &mut [Value]) -> Result<bool, DataError> {

@@ -17,7 +17,7 @@ pub(super) struct Property {
     pub(super) name: Name,
     pub(super) shape: Shape,
     pub(super) properties: Vec<Property>,
-    former_names: Vec<String>,
+    pub(super) former_names: Vec<String>,
     default: Option<Node>,
 }
 

@@ -13,6 +13,7 @@ mod losses;
 mod protobuf;
 mod read;
 mod registry;
+mod renames;
 mod row_decoder;
 mod schema;
 mod shape;

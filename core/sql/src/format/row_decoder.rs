@@ -12,6 +12,7 @@ use super::codec::Decoder;
 use super::connect_json::{self, SCHEMA, Wrapped};
 use super::json_reading::{JsonReading, Property};
 use super::registry::{CodecError, Registry, by_id, optional};
+use super::renames::{Rename, displaced};
 use super::schema::shape_of;
 use super::spec::{Format, FormatKind};
 use crate::error::DataError;
@@ -39,6 +40,8 @@ struct JsonWriter {
     is_typed: bool,
     /// The fields of `after`.
     names: Vec<Name>,
+    /// See [`displaced`].
+    displaced: Vec<(usize, Rename)>,
 }
 
 /// The schema with which the columns were declared.
@@ -62,6 +65,8 @@ pub(crate) struct RowDecoder {
     /// The positions in `ty` that lead to the new row, and its fields.
     row_path: Vec<usize>,
     row_fields: Vec<Field>,
+    /// The declared fields of the new row, including those that are not used.
+    declared_fields: Vec<Field>,
     /// By the text of Connect's schema, or by the id in the registry.
     writers: Vec<(Arc<str>, Option<JsonWriter>)>,
     declared: Option<Declared>,
@@ -88,6 +93,11 @@ impl RowDecoder {
         mut slots: Vec<Option<usize>>,
         subject: Option<String>,
     ) -> Self {
+        let declared_fields = match (&format.envelope, path_to_row(&all)) {
+            (Some(_), _) => all.clone(),
+            (None, Some(path)) => path.iter().fold(&all[..], |fields, position| fields[*position].ty.fields()).to_vec(),
+            (None, None) => Vec::new(),
+        };
         let mut spread = None;
         if format.envelope.is_some() {
             let (columns, positions) = used(&all, &slots);
@@ -102,8 +112,10 @@ impl RowDecoder {
             row_fields = row_fields[*position].ty.fields();
         }
         let has_rows = path_to_row(&all).is_some() || find_struct(&all, "before").is_some();
+        let mut plain = Decoder::new(format, all.clone(), slots).with_subject(subject);
+        plain.row_columns.clone_from(&declared_fields);
         Self {
-            plain: Decoder::new(format, all.clone(), slots).with_subject(subject),
+            plain,
             format: format.clone(),
             ty: format.whole_type(if format.is_unwrapped { &all } else { &fields }),
             slots: used_slots,
@@ -113,6 +125,7 @@ impl RowDecoder {
             reads_changes: has_rows && !format.is_unwrapped,
             change: ChangeEvent::default(),
             absent: Vec::new(),
+            declared_fields,
             row_path,
             spread,
             all,
@@ -268,6 +281,7 @@ impl RowDecoder {
         let mut writer = None;
         if let Some(mut written) = written {
             let names = names_of_row(&written);
+            let displaced = displaced(&Rename::of_json(&written), &self.row_fields, &self.declared_fields);
             let is_typed = key != "null";
             let keeps_wrapper = self.format.kind == FormatKind::Json && self.declares_wrapper(&written);
             if keeps_wrapper {
@@ -277,7 +291,7 @@ impl RowDecoder {
             }
             let declared = self.declared.as_ref().and_then(|declared| declared.json.as_ref());
             let reading = JsonReading::new(&written, declared, &self.ty)?;
-            writer = Some(JsonWriter { reading, keeps_wrapper, is_typed, names });
+            writer = Some(JsonWriter { reading, keeps_wrapper, is_typed, names, displaced });
         }
         if self.writers.len() == WRITERS_MAX {
             self.writers.remove(0);
@@ -340,6 +354,9 @@ impl RowDecoder {
             for field in (0..self.row_fields.len()).filter(|it| fields.get(*it).is_some_and(|it| !it.is_written)) {
                 self.absent.push(Absent { field, has_vanished: self.has_vanished(field, id, &writer.names) });
             }
+            for (field, rename) in &writer.displaced {
+                self.absent.push(Absent { field: *field, has_vanished: self.is_replaced(*field, id, rename) });
+            }
         }
         Ok(!value.is_null())
     }
@@ -353,27 +370,33 @@ impl RowDecoder {
     ) -> Result<bool, CodecError> {
         let after = find_struct(&self.all, AFTER);
         let mut names = Vec::new();
-        let is_present = self.plain.decode_and_inspect(bytes, header, registry, row, &mut |datum, reading| {
-            self.change = ChangeEvent::of_datum(datum);
-            let Reading::Struct(parts) = reading else { return };
-            let Some(part) = parts.iter().find(|part| Some(part.slot) == after) else { return };
-            let (Reading::Struct(parts), Some(written)) = (&part.reading, datum.get(AFTER)) else { return };
-            let mut written_slots = parts.iter().filter(|part| part.origin != Origin::Missing).peekable();
-            for field in 0..self.row_fields.len() {
-                if written_slots.next_if(|part| part.slot == field).is_none() {
-                    self.absent.push(Absent { field, has_vanished: false });
+        let mut taken = Vec::new();
+        let is_present =
+            self.plain.decode_and_inspect(bytes, header, registry, row, &mut |datum, reading, renames| {
+                self.change = ChangeEvent::of_datum(datum);
+                taken = displaced(renames, &self.row_fields, &self.declared_fields);
+                let Reading::Struct(parts) = reading else { return };
+                let Some(part) = parts.iter().find(|part| Some(part.slot) == after) else { return };
+                let (Reading::Struct(parts), Some(written)) = (&part.reading, datum.get(AFTER)) else { return };
+                let mut written_slots = parts.iter().filter(|part| part.origin != Origin::Missing).peekable();
+                for field in 0..self.row_fields.len() {
+                    if written_slots.next_if(|part| part.slot == field).is_none() {
+                        self.absent.push(Absent { field, has_vanished: false });
+                    }
                 }
-            }
-            let written = if let Datum::Branch(_, inner) = written { inner } else { written };
-            if let (Datum::Object(fields), false) = (written, self.absent.is_empty()) {
-                names = fields.iter().map(|(name, _)| name.clone()).collect();
-            }
-        })?;
-        if !self.absent.is_empty() {
+                let written = if let Datum::Branch(_, inner) = written { inner } else { written };
+                if let (Datum::Object(fields), false) = (written, self.absent.is_empty()) {
+                    names = fields.iter().map(|(name, _)| name.clone()).collect();
+                }
+            })?;
+        if !self.absent.is_empty() || !taken.is_empty() {
             self.load_declared(registry)?;
             let id = Frame::parse(bytes, header)?.id;
             for index in 0..self.absent.len() {
                 self.absent[index].has_vanished = self.has_vanished(self.absent[index].field, Some(id), &names);
+            }
+            for (field, rename) in taken {
+                self.absent.push(Absent { field, has_vanished: self.is_replaced(field, Some(id), &rename) });
             }
         }
         Ok(is_present)
@@ -398,6 +421,14 @@ impl RowDecoder {
         }
         self.declared = Some(declared);
         Ok(())
+    }
+
+    /// Returns whether the declaration proves that a [`displaced`] field was dropped. In an event from before it, the
+    /// former name may instead be that of a column that was added later.
+    fn is_replaced(&self, field: usize, id: Option<SchemaId>, rename: &Rename) -> bool {
+        let has_former =
+            |declared: &Declared| find(declared.names.iter().map(|name| &**name), &rename.former).is_some();
+        self.declared.as_ref().is_some_and(has_former) && self.has_vanished(field, id, &[])
     }
 
     /// Returns whether the declaration proves that an absent field is not merely newer than the event, whose row has the

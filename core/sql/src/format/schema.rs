@@ -11,6 +11,7 @@ use tidelog_schemas::{Model, Schema, SchemaType};
 
 use super::change::AFTER;
 use super::registry::{CodecError, Lookup, Registry, by_id, optional};
+use super::renames::replaces_field;
 use super::shape::{Inference, inferred, member_at, wanted};
 use super::spec::{Format, FormatKind};
 use super::{avro, json_schema, protobuf};
@@ -108,6 +109,14 @@ pub(super) fn reading_of(
     let shape = |found: Option<Arc<Registered>>| shape_of(&found?.schema, format, None).ok();
     let reader = declared_shape(format, registry)?;
     let wanted = wanted(ty);
+    // If a later change event gives a field the name of a dropped one, the reader's schema would hide its aliases.
+    if let (Some(reader), Some(declared), SchemaId::Id(id)) =
+        (&reader, format.schema_id.or(format.reader_id), written.id)
+        && id > declared
+        && replaces_field(writer, reader)
+    {
+        return Ok(resolve(writer, &wanted, &[writer]).0);
+    }
     let with =
         |others: &[Shape]| resolve(writer, &wanted, &Vec::from_iter(reader.iter().chain([writer]).chain(others)));
     let (reading, has_mismatch) = with(&[]);
