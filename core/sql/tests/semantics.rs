@@ -81,6 +81,7 @@ fn only_stored_queries_whose_results_can_be_wrong_are_outdated() {
         ("TABLE o AS SELECT SUM(v) FROM a", Some("SUM(V) is NULL if it overflows")),
         ("TABLE o AS SELECT AVG(v) FROM a", Some("AVG(V) is 0 without values")),
         ("TABLE o AS SELECT COUNT_DISTINCT(v) FROM a", Some("is an estimate")),
+        ("TABLE o AS SELECT STDDEV_SAMP(v) FROM a", Some("SET 'auto.offset.reset'='earliest', and create it again")),
     ];
     for (query, reason) in cases {
         let mark = |mut server: Server, setting: &str| {

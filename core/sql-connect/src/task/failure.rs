@@ -38,8 +38,9 @@ impl Failure {
                 Self::Query(Class::Data, format!("{}. {hint}", without_values(&error)))
             }
             RunError::Query(QueryError::Mismatch(error)) => {
-                let hint = "A SELECT of an input shows a value that its column cannot hold";
-                Self::Query(Class::Data, format!("{}. {hint}. {MISMATCH_HINT}. {SKIP_HINT}", without_values(&error)))
+                let cause =
+                    "a column or a format cannot hold one of its values. To see the value, SELECT from the input";
+                Self::Query(Class::Data, format!("{}: {cause}. {MISMATCH_HINT}. {SKIP_HINT}", without_values(&error)))
             }
             RunError::Query(QueryError::Lost(error, hint)) => {
                 Self::Query(Class::Data, format!("{}. {hint}. {SKIP_HINT}", without_values(&error)))

@@ -86,6 +86,17 @@ fn unfit(topic: &str, part: Part, error: &DataError) -> SqlError {
         .hint("Check KAFKA_TOPIC and the format. A topic whose events are flattened needs no ENVELOPE.")
 }
 
+fn no_schema(topic: &str, registry: &mut dyn Registry) -> SqlError {
+    if registry.latest_record(topic, Part::Value).is_some() {
+        return SqlError::new(format!("The topic {topic} has no change event with a schema"))
+            .hint("Declare the columns.");
+    }
+    SqlError::new(format!("The topic {topic} does not exist, or has no change event yet")).hint(
+        "Check KAFKA_TOPIC, and wait until the connector has written the first row. Or declare the columns, with \
+        PARTITIONS to create the topic.",
+    )
+}
+
 fn columns(fields: Vec<Field>, role: Role) -> impl Iterator<Item = Column> {
     fields.into_iter().map(move |field| Column { field, role: role.clone() })
 }
@@ -119,8 +130,7 @@ pub(super) fn complete(source: &mut Source, env: &mut Environment<'_>) -> Result
         // A repeated statement keeps its columns. The queries find those that were added since.
         source.columns.extend(columns(old.map_or(Vec::new(), |old| old.fields(Part::Value)), Role::Value));
         if row.is_none() && source.columns.is_empty() {
-            return Err(SqlError::new(format!("The topic {} has no change event with a schema", source.topic))
-                .hint("Declare the columns, or wait until the connector has written a row."));
+            return Err(no_schema(&source.topic, env.registry));
         }
         if let (Some(value), false) = (&value, old.is_some_and(Source::infers_columns)) {
             append_columns(source, value)?;

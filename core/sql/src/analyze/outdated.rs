@@ -29,7 +29,10 @@ pub fn outdated(query: &Query) -> Option<String> {
     } else {
         format!("DROP the {} {} with DELETE TOPIC", sink.kind, excerpt(&sink.name))
     };
-    let text = format!("Its results can be wrong: {}. {step}, and create it again.", reasons.join("; "));
+    let text = format!(
+        "Its results can be wrong: {}. {step}, SET 'auto.offset.reset'='earliest', and create it again.",
+        reasons.join("; ")
+    );
     Some(tidelog_text::escape(&text).into_owned())
 }
 
