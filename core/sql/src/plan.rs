@@ -219,7 +219,7 @@ pub struct Options {
     pub(crate) omits_watermarks: bool,
     /// `tidelog.skip.mismatches`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) skips_mismatches: bool,
+    pub skips_mismatches: bool,
     /// `tidelog.semantics`.
     #[serde(default, skip_serializing_if = "Semantics::is_ksqldb")]
     pub(crate) semantics: Semantics,
