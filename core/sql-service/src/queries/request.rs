@@ -96,7 +96,7 @@ impl QueryRequest {
                 let kind = kind_of(plan);
                 let has_streams = plan.inputs.iter().any(|input| input.source.kind == SourceKind::Stream);
                 let reads_from_start = kind != QueryKind::Push || !has_streams || self.session.reads_from_start();
-                let rows = ready!(start_query(cx, plan, results.as_ref(), kind, reads_from_start))?;
+                let rows = ready!(start_query(cx, &self.session, plan, results.as_ref(), kind, reads_from_start))?;
                 (rows, kind, plan.client().and_then(|client| client.limit), reads_from_start)
             }
             Action::Command(Command::Print { topic, from_beginning, interval, limit }) => {
@@ -153,6 +153,7 @@ fn require_slot(cx: &Context<'_>, kind: QueryKind) -> Result<()> {
 
 fn start_query(
     cx: &mut Context<'_>,
+    session: &Session,
     plan: &Plan,
     results: Option<&ResultsTopic>,
     kind: QueryKind,
@@ -167,7 +168,7 @@ fn start_query(
     let topic_id: TopicId = ready!(access::open(cx, &needed))?.require(&source.topic)?.id;
     require_slot(cx, kind)?;
     Poll::Ready(Ok(if uses_copy {
-        ready!(table::require_no_failed_writer(cx, plan))?;
+        ready!(table::require_no_failed_writer(cx, session, plan))?;
         let topic = results.map_or_else(|| (source.topic.clone(), topic_id), |it| (it.name.clone(), it.id));
         Box::new(TableQuery::new(cx, plan.clone(), topic)?)
     } else {

@@ -4,6 +4,7 @@ use std::task::{Poll, ready};
 
 use tidelog_client::Input;
 use tidelog_protocol::id::TopicId;
+use tidelog_sql::Session;
 use tidelog_sql::engine::{self, Engine, Record, Status, Store, TableScan};
 use tidelog_sql::plan::Plan;
 use tidelog_sql_connect::{Cluster, Schemas};
@@ -92,9 +93,10 @@ impl TableQuery {
 }
 
 /// Fails if a query whose results reach the table has failed, since its input may have replaced any of the rows.
-pub(super) fn require_no_failed_writer(cx: &mut Context<'_>, plan: &Plan) -> Poll<Result<()>> {
+pub(super) fn require_no_failed_writer(cx: &mut Context<'_>, session: &Session, plan: &Plan) -> Poll<Result<()>> {
     let table = &plan.inputs[0].source;
-    if plan.options.skips_mismatches || failed_writer(cx.cluster(), &table.topic).is_none() {
+    let accepts_outdated_rows = session.settings().get("tidelog.skip.mismatches").is_some_and(|it| it == "true");
+    if accepts_outdated_rows || failed_writer(cx.cluster(), &table.topic).is_none() {
         return Poll::Ready(Ok(()));
     }
     // The statuses may be a few seconds old, and another server may have resumed the query since.
