@@ -17,6 +17,7 @@ from .differential.ways import FORMATS, Topic
 from .test_differential import SEEDS, VALUES, Failures
 
 COLUMN_TYPES = dict.fromkeys(DEBEZIUM, "DECIMAL(13, 4)") | {name: it[1] for name, it in DEBEZIUM_TIMES.items()}
+ZEROS = {"DATE": "1970-01-01", "TIME": "00:00", "TIMESTAMP": "1970-01-01T00:00:00.000"}
 
 # With Avro, seed 35 renames a field twice while its record becomes a branch of a union.
 pytestmark = [pytest.mark.parametrize("seed", sorted({*SEEDS, 35})), pytest.mark.parametrize("schema_type", FORMATS)]
@@ -39,9 +40,15 @@ def debezium_columns(fields: list[Field]) -> str:
     return f"({', '.join(f'`{it.name.upper()}` {COLUMN_TYPES[it.type]}' for it in fields)})"
 
 
-def debezium_rows(fields: list[Field], records: list[Values]) -> list[Any]:
-    names = {it.number: it.name.upper() for it in fields}
-    return [{names[key]: value[1] for key, (_, value) in it.items() if value and key in names} for it in records]
+def debezium_rows(generator: Generator, fields: list[Field], records: list[Values]) -> list[Any]:
+    def column(field: Field, record: Values) -> Any:
+        if field.number not in record:
+            return ZEROS[COLUMN_TYPES[field.type]] if generator.default(field) == 0 else None
+        value = record[field.number][1]
+        return value and value[1]
+
+    rows = [{it.name.upper(): column(it, record) for it in fields} for record in records]
+    return [{name: value for name, value in row.items() if value is not None} for row in rows]
 
 
 def test_each_version_reads_the_records_of_all_versions(node: Node, schema_type: str, seed: int) -> None:
@@ -72,7 +79,7 @@ def test_each_version_reads_the_records_of_all_versions(node: Node, schema_type:
                 with failures.of(f"SQL with Debezium's types of version {number}"):
                     stream = f"{topic.name}_declared_{number}"
                     topic.declare(stream, debezium_columns(declared), semantics="ksqldb")
-                    assert_same(debezium_rows(declared, records), topic.query(stream))
+                    assert_same(debezium_rows(generator, declared, records), topic.query(stream))
         with failures.of("consume"):
             assert_same(as_written("plain"), topic.read_with_command("plain"), False)
         with failures.of("sink"):
@@ -88,7 +95,7 @@ def test_declared_columns_convert_the_types_of_debezium(node: Node, schema_type:
     generator = Generator(schema_type, seed)
     fields = [generator.field(0, name) for name in DEBEZIUM]
     records = [generator.values(fields) for _ in range(VALUES)]
-    rows = debezium_rows(fields, records)
+    rows = debezium_rows(generator, fields, records)
     topic = Topic(node, generator.case(fields, records), "debezium_")
     failures = Failures()
     with contextlib.closing(topic.consumer), failures.of("serializer"):

@@ -108,8 +108,9 @@ class Generator:
             units = 1000 if name.endswith("micros") else 1
             if name.startswith("time-"):
                 clock, millis, text = samples.time_of_day(self.random)
-                return same(millis * units, native=clock, sql=text)
+                return same(millis * units, native=clock, sql=clock.isoformat("microseconds") if units > 1 else text)
             time, millis, text = samples.instant(self.random)
+            text += "000" if units > 1 else ""
             return same(millis * units, native=time.replace(tzinfo=None) if "local" in name else time, sql=text)
 
         return Type({"type": base, "logicalType": name}, base, draw)

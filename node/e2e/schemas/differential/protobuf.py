@@ -116,16 +116,16 @@ class Generator:
 
         def timestamp(_: int) -> Sample:
             text = samples.instant(random)[2]
-            return same(text.removesuffix(".000") + "Z", sql=text)
+            return same(text.removesuffix(".000") + "Z", sql=f"{text}000")
 
         def date(_: int) -> Sample:
             day, days = samples.day(random)
             return same({"year": day.year, "month": day.month, "day": day.day}, connect=days, sql=day.isoformat())
 
         def time_of_day(_: int) -> Sample:
-            time, millis, text = samples.time_of_day(random)
+            time, millis, _text = samples.time_of_day(random)
             parts = {"hours": time.hour, "minutes": time.minute, "seconds": time.second, "nanos": 0}
-            return same(parts, connect=millis * 10**6, sql=text)
+            return same(parts, connect=millis * 10**6, sql=time.isoformat("microseconds"))
 
         def decimal(_: int) -> Sample:
             number, data = samples.decimal(random, 9, 2)

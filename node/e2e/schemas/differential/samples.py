@@ -148,7 +148,7 @@ def instant(random: Random) -> tuple[datetime, int, str]:
 
 
 def time_of_day(random: Random) -> tuple[time, int, str]:
-    """Like `instant`, but in whole seconds, because the REST API of SQL prints no more, as ksqlDB's does."""
+    """Like `instant`, but in whole seconds."""
     seconds = random.choice([0, 86_399, random.randrange(86_400)])
     clock = (EPOCH + timedelta(seconds=seconds)).time()
     return clock, 1000 * seconds, clock.isoformat("seconds" if clock.second else "minutes")

@@ -143,6 +143,16 @@ class Generator:
             return data if form == "native" else data.decode("latin-1")
         return to_base64(data)
 
+    def default(self, field: Field) -> Any:
+        """Returns what SQL reads if a record's schema lacks the field. Only Protobuf has drawn defaults besides null."""
+        if self.schema_type != "PROTOBUF":
+            return None
+        if field.is_repeated:
+            return []
+        if field.is_nullable or field.oneof or field.members or field.type == DEBEZIUM_DECIMAL:
+            return None
+        return {"string": "", "bytes": "", "boolean": False, "enum": field.symbol(0)}.get(field.type, 0)
+
     def read_record(self, fields: list[Field], values: Values, form: str) -> dict[str, Any]:
         is_tabular = form in ("connect", "sql")
         spell = str.upper if form == "sql" else str
@@ -152,7 +162,9 @@ class Generator:
             # Avro's schema resolution knows only the reader's aliases.
             is_lost = written and written.name not in (field.name, *field.aliases)
             if not written or value is None or is_lost and (self.schema_type, form) == ("AVRO", "connect"):
-                if field.is_repeated and (written or form != "sql"):
+                if form == "sql" and not written and (default := self.default(field)) is not None:
+                    record[spell(field.name)] = default
+                elif field.is_repeated and (written or form != "sql"):
                     is_list = form != "sql" or written and written.is_repeated
                     record[spell(field.name)] = [] if is_list else AnyOf([None, []])
                 elif self.schema_type == "AVRO":
