@@ -1,4 +1,4 @@
-//! What a query does while the rows of a snapshot or a table are missing. `cases/snapshots.txt` has the other cases.
+//! Tests of queries while the rows of a snapshot or a table are missing. `cases/snapshots.txt` has the other cases.
 
 use bytes::Bytes;
 use tidelog_spi::truncate::Truncation;

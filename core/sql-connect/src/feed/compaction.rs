@@ -11,7 +11,7 @@ use super::api::{FeedError, Target, is_permanent};
 use super::cursor::{Currency, Cursor};
 use crate::round::CallResult;
 
-/// A shorter delay cannot be told from waiting for a poll.
+/// A shorter delay looks the same as the wait for a poll.
 const BEHIND_MIN_MS: i64 = 2_000;
 
 /// The configs of a compacted topic.

@@ -1,6 +1,6 @@
 //! Learns from the queries that write an input that its snapshot has ended, because its last rows may have no results.
 //!
-//! While the target waits for such an end, a [`Pass`] runs every few seconds. What it finds applies only to an input
+//! While the target waits for such an end, a [`Pass`] runs every few seconds. Its result applies only to an input
 //! without a record between the start of the pass and the high watermarks after it, because such a record may begin
 //! another snapshot.
 

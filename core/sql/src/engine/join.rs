@@ -58,7 +58,7 @@ pub(super) struct Joiner {
     pub(super) watermark: i64,
     timers: Timers,
     pub(super) history: History,
-    /// Whether the lack of a partner tells nothing yet.
+    /// Whether a row without a partner may still get one.
     pub(super) awaits_snapshot: bool,
     /// The rows of a stream that a table's snapshot may still match. In a join of streams, the keys of such rows.
     pub(super) waiting: Waiting,

@@ -1,4 +1,4 @@
-//! What a host commits: a step, and the progress from which the next engine continues.
+//! A host commits a step, and the progress from which the next engine continues.
 
 use std::collections::BTreeMap;
 
@@ -107,7 +107,7 @@ pub struct PartitionProgress {
     pub(super) times: Option<Times>,
 }
 
-/// What a query has learnt from the change events and truncates of one input.
+/// A query's progress in the change events and truncates of one input.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CapturedProgress {
     pub(super) truncates: Truncates,

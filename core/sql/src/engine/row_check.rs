@@ -163,7 +163,7 @@ impl RowCheck {
     pub(super) fn find_vanished(&mut self, decoder: &RowDecoder, record: &Record, row: &[Value]) -> Option<String> {
         let time = decoder.change.time.unwrap_or(record.timestamp);
         for Column { name, field, path, presence, .. } in &mut self.columns {
-            // An event without a row tells nothing.
+            // An event without a row shows no columns.
             value_at(row, path)?;
             let mut has_vanished = false;
             if let Some(absent) = decoder.absent.iter().find(|absent| absent.field == *field) {

@@ -11,7 +11,7 @@ use crate::expr::Expr;
 use crate::plan::{JoinMethod, Plan};
 use crate::value::Value;
 
-/// What the state has under the key of a table's row.
+/// The state's entry under the key of a table's row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Content {
     /// The row and its time, or only the time of its deletion.

@@ -37,7 +37,7 @@ impl Kind {
     }
 }
 
-/// What a query does with a record.
+/// A query's decision about a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
     Apply,

@@ -72,7 +72,7 @@ pub(crate) struct RowDecoder {
     declared: Option<Declared>,
     /// Whether values are taken for change events.
     pub(crate) reads_changes: bool,
-    /// What the last value had besides its row.
+    /// The parts of the last value besides its row.
     pub(crate) change: ChangeEvent,
     pub(crate) absent: Vec<Absent>,
 }

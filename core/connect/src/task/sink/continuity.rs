@@ -28,7 +28,7 @@ const REFRESH_MS: i64 = 60_000;
 /// The records and the positions that a poll has returned.
 pub(super) type Polled = (Vec<Consumed>, Vec<Progress>);
 
-/// What may keep a sink from reading a partition.
+/// The reasons why a sink may not read a partition.
 #[derive(Debug)]
 pub(super) enum Break {
     /// This position is out of range.

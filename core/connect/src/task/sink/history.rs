@@ -20,7 +20,7 @@ fn entry(topic_id: TopicId) -> SourceOffset {
     SourceOffset::from([("topic_id".to_owned(), json!(topic_id.to_string()))])
 }
 
-/// What a sink has read of a partition.
+/// A sink's history in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Read {
     Nothing,
