@@ -81,6 +81,8 @@ impl Source for MqttSource {
         {
             self.last_received = Instant::now();
             match packet {
+                // The task is about to fail. Without an acknowledgement, the server keeps the message.
+                Packet::Publish(_) if self.has_lost_session => {}
                 Packet::Publish(message) => self.push(&message, batch)?,
                 // The PUBREC may have come from an earlier process, so any id is valid.
                 Packet::PubRel(id) => self.connection.duplex.send(Ack::Complete.encode(id)),
@@ -188,8 +190,10 @@ impl MqttSource {
             if self.has_lost_session {
                 offset["session.lost"] = true.into();
             }
+            // A commit counts as progress, so the worker would restart a task without a session forever.
+            let is_marked = self.has_lost_session && self.stored.as_ref().is_some_and(|it| it["session.lost"] == true);
             // An offset delays all later acknowledgements until the worker's next flush.
-            if self.stored.as_ref() != Some(&offset) {
+            if !is_marked && self.stored.as_ref() != Some(&offset) {
                 batch.push_offset(&self.partition, offset.clone())?;
                 self.stored = Some(offset);
             }
